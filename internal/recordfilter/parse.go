@@ -59,7 +59,8 @@ func Parse(text string) (*Filter, error) {
 		return nil, s.err
 	}
 
-	code, err := gojq.Compile(query, gojq.WithFunction(testFunction, 1, 1, s.patterns.test))
+	code, err := gojq.Compile(query, gojq.WithFunction(testFunction, 1, 1, s.patterns.test),
+		gojq.WithFunction(orderFunction, 2, 2, compareOperands))
 	if err != nil {
 		return nil, errorAt(text, 0, err.Error())
 	}
@@ -86,10 +87,15 @@ func hintFor(text string) string {
 	switch code := blankStrings(text); {
 	case strings.ContainsAny(code, "'‘’“”"):
 		return `; put text in straight double quotes, as in "PAID"`
-	case strings.Contains(code, "&&") || strings.Contains(code, "||"):
+	case strings.Contains(code, "&&") || strings.Contains(code, "||") ||
+		strings.Contains(code, " AND ") || strings.Contains(code, " OR "):
 		return "; join conditions with and, or"
-	case strings.Contains(code, "==="):
-		return "; compare with =="
+	case strings.Contains(code, "===") || strings.Contains(code, "<>"):
+		return "; compare with == or !="
+	case strings.Contains(strings.ToLower(code), " in "):
+		return `; write a list as in .value.status | IN("NEW", "PAID")`
+	case strings.ContainsFunc(code, func(r rune) bool { return r >= utf8.RuneSelf }):
+		return `; put a name with other characters than a to z in quotes, as in .value["größe"]`
 	case strings.Contains(code, ":"):
 		return `; write a condition like .value.status == "PAID"`
 	}

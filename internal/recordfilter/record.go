@@ -16,7 +16,10 @@ const (
 
 const keyField, valueField, headersField = "key", "value", "headers"
 
-var fieldNames = []string{keyField, valueField, headersField, "partition", "offset", "timestamp"}
+var (
+	numberFields = []string{"partition", "offset", "timestamp"}
+	fieldNames   = append([]string{keyField, valueField, headersField}, numberFields...)
+)
 
 // Record is the input of a filter.
 type Record struct {

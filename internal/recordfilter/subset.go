@@ -5,7 +5,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/itchyny/gojq"
@@ -66,6 +65,7 @@ func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
 	case q.Term != nil:
 		return s.checkTerm(q.Term, isRecord)
 	case q.Op == gojq.OpPipe:
+		s.checkMistakes(q, isRecord)
 		return s.checkQuery(q.Right, s.checkQuery(q.Left, isRecord))
 	case q.Op == gojq.OpAssign:
 		s.fail(`[^=!<>]=[^=]`, "compare with ==")
@@ -76,9 +76,13 @@ func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
 	case !slices.Contains(operators, q.Op):
 		s.fail(regexp.QuoteMeta(q.Op.String()), "a filter cannot use the operator %v", q.Op)
 	default:
+		s.checkMistakes(q, isRecord)
 		left, right := s.checkQuery(q.Left, isRecord), s.checkQuery(q.Right, isRecord)
 		if left || right {
 			s.useAllFields()
+		}
+		if slices.Contains(orderOperators, q.Op) {
+			replaceOrder(q)
 		}
 		return left || right
 	}
@@ -163,7 +167,9 @@ func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
 	case call.Name == "test":
 		s.replaceTest(call)
 	case call.Name == "contains" && !isConstantQuery(call.Args[0]):
-		s.fail(where, "the argument of contains must be a constant")
+		s.fail(where, "the argument of contains must be a text or an array of constants; test fields with ==")
+	case call.Name == "IN" && call.Args[0].Term != nil && call.Args[0].Term.Array != nil:
+		s.fail(where, `list the values without brackets, as in IN("NEW", "PAID")`)
 	case call.Name == "select":
 		s.checkQuery(call.Args[0], isRecord)
 		return isRecord
@@ -195,7 +201,7 @@ func (s *subset) replaceTest(call *gojq.Func) {
 	}
 
 	call.Name = testFunction
-	call.Args = []*gojq.Query{{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(index)}}}
+	call.Args = []*gojq.Query{numberQuery(index)}
 }
 
 func stringOf(q *gojq.Query) (text string, ok bool) {

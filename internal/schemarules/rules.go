@@ -144,13 +144,13 @@ func (r *Rules) RequiredSubjects(topic string) (subjects []string) {
 	return subjects
 }
 
-// TopicSchemas tells which of a topic's two subjects exist.
+// TopicSchemas reports which of a topic's two subjects exist.
 type TopicSchemas interface {
 	GetHasKeySchema() bool
 	GetHasValueSchema() bool
 }
 
-// MissingSubjects returns those of RequiredSubjects that do not exist.
+// MissingSubjects returns the required subjects that do not exist.
 func (r Rules) MissingSubjects(topic string, found TopicSchemas) []string {
 	r.Parts[Key].IsValidated = r.Parts[Key].IsValidated && !found.GetHasKeySchema()
 	r.Parts[Value].IsValidated = r.Parts[Value].IsValidated && !found.GetHasValueSchema()

@@ -106,6 +106,7 @@ func TestFilterAndDownloadDecodeAsVisitor(t *testing.T) {
 
 		r.userAndPassword = "ada:pw"
 		r.awaitPageContains("/topic"+query, "1 found", "applied to 1 record", "offset 1: cannot decode with schema 2")
+		r.awaitPageContains("/topic"+filterQuery("orders", `.value != "PAID"`), "0 found", "applied to 1 record")
 		got := r.assertPageContains(200, first+`{"warning":"the filter could not be applied to 1 record;`,
 			"/matches"+query, nil)
 		if strings.Contains(got, "BONUS") {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 // recordMatcher finds the records that contain the search text and pass the filter. It is safe for
@@ -71,7 +72,7 @@ func (m *recordMatcher) containsText(r *storedRecord) bool {
 }
 
 // applyFilter gives the filter the stored bytes of a part that could not be decoded, so that a
-// filter can find such records.
+// filter can find such records. That excludes a record whose schema could not be read.
 func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchResult, error) {
 	if m.isTooSlow.Load() {
 		return isMismatch, recordfilter.ErrTooSlow
@@ -84,8 +85,10 @@ func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchRes
 		DecodedKey:   r.decodedKey.json,
 		DecodedValue: r.decodedValue.json,
 	})
+	isHidden := m.filter.UsesKey() && decoding.MayHideValue(r.decodedKey.err) ||
+		m.filter.UsesValue() && decoding.MayHideValue(r.decodedValue.err)
 	switch {
-	case passes:
+	case passes && !isHidden:
 		return isMatch, nil
 	case errors.Is(err, recordfilter.ErrTooSlow):
 		m.isTooSlow.Store(true)

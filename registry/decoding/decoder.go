@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
@@ -68,11 +69,24 @@ func (d *Decoder) Decode(ctx context.Context, f *Framed) (data []byte, err error
 	parsed, err := d.find(ctx, f.Schema)
 	if err == nil {
 		data, err = parsed.Decode(f.Payload)
+	} else if !registry.IsNotFound(err) && registry.CodeOf(err) != registry.InvalidSchema {
+		err = lookupError{err}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot decode with %v: %w", f.Schema, err)
 	}
 	return data, nil
+}
+
+type lookupError struct{ error }
+
+func (e lookupError) Unwrap() error { return e.error }
+
+// MayHideValue reports whether an error of Decode leaves the record's content open, because the schema
+// could not be read. That excludes an unknown ID, since any binary data can start with a zero byte.
+func MayHideValue(err error) bool {
+	_, ok := errors.AsType[lookupError](err)
+	return ok
 }
 
 // Doubt returns the result of schema.Numbered.Doubt for a key or value that has just been decoded.

@@ -9,9 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
-	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
-	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // recordSelector applies "mrctl consume --filter".
@@ -26,22 +24,9 @@ type recordSelector struct {
 
 // newRecordSelector decodes as the console does, so that a filter has the same result in both.
 func newRecordSelector(f *recordfilter.Filter, lookup decoding.Lookup, topic string, stderr io.Writer) *recordSelector {
-	// An unknown ID is harmless, because any binary data can start with a zero byte. Any other failure
-	// would hide matches.
-	strict := func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
-		parsed, err := lookup(ctx, ref)
-		if err != nil && !registry.IsNotFound(err) && registry.CodeOf(err) != registry.InvalidSchema {
-			return nil, lookupError{err}
-		}
-		return parsed, err
-	}
-	return &recordSelector{filter: f, decoder: decoding.New(decoding.Typed(strict), cachedSchemasMax), topic: topic,
-		stderr: stderr}
+	decoder := decoding.New(decoding.Typed(lookup), cachedSchemasMax)
+	return &recordSelector{filter: f, decoder: decoder, topic: topic, stderr: stderr}
 }
-
-type lookupError struct{ error }
-
-func (e lookupError) Unwrap() error { return e.error }
 
 // selects returns an error only if the command must end.
 func (s *recordSelector) selects(ctx context.Context, partition uint32, r *client.Record) (bool, error) {
@@ -55,7 +40,7 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	}
 
 	isMatch, err := s.filter.Match(ctx, &input)
-	_, hasLookupFailed := errors.AsType[lookupError](errors.Join(keyErr, valueErr))
+	hasLookupFailed := decoding.MayHideValue(errors.Join(keyErr, valueErr))
 	if !hasLookupFailed && (isMatch || cmp.Or(keyErr, valueErr, err) == nil) {
 		return isMatch, nil
 	}

@@ -8,13 +8,18 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
-// warnAboutMissingSubjects warns if a topic with these settings has no valid record yet.
+// warnAboutMissingSubjects warns if a topic with these settings accepts no record yet, or checks none.
 func warnAboutMissingSubjects(
 	ctx context.Context, c *client.Client, topic string, settings map[string]string, stderr io.Writer,
 ) {
 	rules := schemarules.OfMap(settings)
+	if !rules.IsEnabled() && rules.ChecksPayload {
+		fmt.Fprintf(stderr, "mrctl: warning: no payload is checked unless you also set %s=true\n",
+			topicsetting.ValueSchemaValidation)
+	}
 	if len(rules.RequiredSubjects(topic)) == 0 {
 		return
 	}
