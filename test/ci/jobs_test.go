@@ -88,7 +88,7 @@ func TestReleaseHasEveryKindOfSuite(t *testing.T) {
 	// For each suite that runs only nightly, a release job runs the suite of the same kind.
 	substitutes := map[string]string{
 		"test-long": "test-race", "test-real-time": "test-integration", "test-bench": "test-integration",
-		"test-mutations": "sim-selftest", "demo": "chaos", "test-burrow": "test-apps",
+		"test-mutations": "sim-selftest", "demo": "chaos", "test-burrow": "test-apps", "test-debezium": "test-apps",
 	}
 
 	var targets []string

@@ -2,7 +2,7 @@
 
 ##@ Kafka clients and applications
 
-.PHONY: test-kafka test-kafka-diff test-survival survival-drivers kafka-clients test-apps test-mirror test-queues test-mirrormaker test-burrow
+.PHONY: test-kafka test-kafka-diff test-survival survival-drivers kafka-clients test-apps test-mirror test-queues test-mirrormaker test-burrow test-debezium
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (18 minutes; SHORT=1 for 7; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
@@ -73,7 +73,7 @@ bin/kafka/librdkafka-follow: test/tools/kafka/confluent/go.mod $(wildcard test/t
 	CGO_ENABLED=1 $(CHECK_MODULE) $(<D)
 	CGO_ENABLED=1 go -C $(<D) build -o $(CURDIR)/$@ ./follow
 
-bin/kafka/java bin/kafka/java3.9 bin/kafka/server: bin/kafka/%: test/tools/kafka/%/pom.xml
+bin/kafka/java bin/kafka/java3.9 bin/kafka/server bin/kafka/debezium: bin/kafka/%: test/tools/kafka/%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
@@ -105,6 +105,11 @@ test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 a
 test-burrow: build bin/kafka/server ## run Debian's Burrow and Kafka's formatter on __consumer_offsets, with killed coordinators (1 minute; ARGS=-artifacts keeps the logs)
 	@test/tools/need java=default-jre-headless Burrow=burrow /usr/share/java/zookeeper.jar=zookeeper
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/kafka/burrow $(ARGS)
+
+test-debezium: build bin/kafka/debezium ## copy a PostgreSQL table's changes to a topic with Debezium, with killed nodes (30 seconds; ARGS=-artifacts keeps the logs)
+	@test/tools/need java=default-jre-headless pg_createcluster=postgresql
+	APPS_TEST_BIN=$(CURDIR)/bin APPS_TEST_POSTGRES=$$(ls -dv /usr/lib/postgresql/*/bin | tail -n 1) \
+		go test -count=1 -timeout 10m -v -run TestDebezium ./test/kafka/apps $(ARGS)
 
 MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
 test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (15 minutes; ARGS='-run Health -artifacts')

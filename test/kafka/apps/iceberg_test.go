@@ -69,13 +69,14 @@ func TestIcebergSinkWritesEachRecordOnce(t *testing.T) {
 	t.Logf("the table has %d rows", len(ids))
 }
 
-func startIcebergSink(t *testing.T, lib, warehouse string, brokers []string) *harness.JVM {
+// startConnectWorker starts a Connect worker with the connectors in lib. Once the worker is
+// healthy, it returns the worker and the URL of its REST API.
+func startConnectWorker(t *testing.T, dir, lib string, brokers []string) (*harness.JVM, string) {
 	t.Helper()
 	port, err := localcluster.FreePorts(1)
 	testkit.Must(t, err)
 	url := fmt.Sprintf("http://127.0.0.1:%d", port)
 
-	dir := filepath.Dir(warehouse)
 	properties := filepath.Join(dir, "worker.properties")
 	text := fmt.Sprintf(workerProperties, strings.Join(brokers, ","), url) + "offset.flush.interval.ms = 1000\n"
 	testkit.Must(t, os.WriteFile(properties, []byte(text), 0o644))
@@ -84,6 +85,12 @@ func startIcebergSink(t *testing.T, lib, warehouse string, brokers []string) *ha
 	worker.WaitUntil(t, "the worker is healthy", func() error {
 		return harness.CallWorker(t, http.MethodGet, url+"/health", nil)
 	})
+	return worker, url
+}
+
+func startIcebergSink(t *testing.T, lib, warehouse string, brokers []string) *harness.JVM {
+	t.Helper()
+	worker, url := startConnectWorker(t, filepath.Dir(warehouse), lib, brokers)
 
 	page, err := os.ReadFile("../../../docs/connect.md")
 	testkit.Must(t, err)
