@@ -230,15 +230,15 @@ func TestTokenCacheRenewsBeforeExpiry(t *testing.T) {
 		})
 
 		for i, step := range []struct {
-			waitSeconds, lifetimeSeconds time.Duration
+			waitSeconds, lifetimeSeconds int
 			want                         string
 		}{
 			{0, 100, "1 <nil>"}, {79, 100, "1 <nil>"}, {1, 100, "2 <nil>"},
 			{90, 0, "2 <nil>"}, {10, 0, " down"}, {0, 100, " down"},
 			{1, 3600, "5 <nil>"}, {299, 3600, "5 <nil>"}, {1, 3600, "6 <nil>"},
 		} {
-			testkit.AdvanceClock(t, step.waitSeconds*time.Second)
-			lifetime = step.lifetimeSeconds * time.Second
+			testkit.AdvanceClock(t, time.Duration(step.waitSeconds)*time.Second)
+			lifetime = time.Duration(step.lifetimeSeconds) * time.Second
 			if token, err := cache.token(t.Context()); fmt.Sprint(token, " ", err) != step.want {
 				t.Fatalf("step %d: token() = %q, %v, want %q", i, token, err, step.want)
 			}
