@@ -106,7 +106,7 @@ func (a *auditLog) record(e access.Event) {
 		Node:        a.nodeID.Load(),
 		Principal:   truncateAuditField(callerName(e.Who), auditFieldBytesMax),
 		Certificate: truncateAuditField(e.Who.Certificate.Readable(), auditFieldBytesMax),
-		Groups:      truncateAuditField(strings.Join(e.Groups, ","), auditFieldBytesMax),
+		Groups:      truncateAuditField(e.Groups, auditFieldBytesMax),
 		RemoteHost:  truncateAuditField(e.Who.Host, auditFieldBytesMax),
 		Action:      truncateAuditField(e.Act, auditFieldBytesMax),
 		Decision:    e.Decision,

@@ -11,14 +11,25 @@ type Caller struct {
 	Host      string // the client's IP address
 	// Certificate is the subject of the certificate with which the client has authenticated, if any.
 	Certificate DistinguishedName
-	Groups      []string // each in the form Group:NAME
+	Groups      *Groups // a pointer keeps Caller comparable
+}
+
+// Groups holds principals of the form Group:NAME.
+type Groups []string
+
+// All returns the principals. g may be nil.
+func (g *Groups) All() []string {
+	if g == nil {
+		return nil
+	}
+	return *g
 }
 
 // principalsOf yields the principals whose ACLs apply to a caller.
 func (r *Rules) principalsOf(caller Caller) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, principals := range [...][]string{
-			{caller.Principal}, r.spellings[caller.Certificate], caller.Groups, {AnyPrincipal},
+			{caller.Principal}, r.spellings[caller.Certificate], caller.Groups.All(), {AnyPrincipal},
 		} {
 			for _, principal := range principals {
 				if r.byPrincipal[principal] != nil && !yield(principal) {

@@ -60,7 +60,7 @@ func readRule(principal, topic string, isDeny bool) Rule {
 
 func TestDenyOfAnyPrincipalWins(t *testing.T) {
 	certificate, _ := ParseDistinguishedName("CN=eve,O=Shop")
-	caller := Caller{Principal: "User:eve", Certificate: certificate, Groups: []string{"Group:a", "Group:b"}}
+	caller := Caller{Principal: "User:eve", Certificate: certificate, Groups: &Groups{"Group:a", "Group:b"}}
 	principals := []string{"User:eve", "User:cn=eve, o=Shop", "Group:a", "Group:b", AnyPrincipal}
 	orders := Resource{Topic, "orders"}
 

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
@@ -21,9 +22,9 @@ const (
 
 // Event is an audit log entry. It never contains secrets or record contents.
 type Event struct {
-	Who      Caller   // the principal and host that made the request
-	Groups   []string // the groups of Who that have an effect; Gate.Note sets them
-	Act      string   // description of the audited action
+	Who      Caller // the principal and host that made the request
+	Groups   string // the groups of Who that have an effect, separated by commas; Gate.Note sets them
+	Act      string // description of the audited action
 	Decision Decision
 	Why      error // the reason for a refusal or a failure
 
@@ -47,7 +48,7 @@ func isAdminOperation(op acl.Operation) bool {
 func (g *Gate) Note(e Event) {
 	if g.Audits() {
 		if e.Act != "log in" { // the user name of a failed login is only a claim
-			e.Groups = g.GroupsOf(e.Who)
+			e.Groups = strings.Join(g.GroupsOf(e.Who), ",")
 		}
 		g.cfg.Noted(e)
 	}

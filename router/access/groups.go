@@ -16,7 +16,7 @@ import (
 // Groups is the immutable list of groups that the identity provider reports for a caller. A pointer to
 // it keeps Caller comparable. A nil pointer is the empty list.
 type Groups struct {
-	principals []string
+	principals acl.Groups
 	// missingClaim is the configured claim, if the caller's token lacks it.
 	missingClaim string
 }
@@ -81,10 +81,10 @@ func (c Caller) WithCertificate(cert *x509.Certificate) Caller {
 func (g *Gate) aclCallerWith(c Caller, record *metav1.User) acl.Caller {
 	who := acl.Caller{Principal: c.Principal(), Host: c.Host}
 	if c.Groups != nil {
-		who.Groups = c.Groups.principals
+		who.Groups = &c.Groups.principals
 	}
 	if names := record.GetGroups(); len(names) > 0 {
-		who.Groups = slices.Concat(who.Groups, groupPrincipals(names))
+		who.Groups = new(acl.Groups(slices.Concat(who.Groups.All(), groupPrincipals(names))))
 	}
 
 	if c.Certificate != (acl.DistinguishedName{}) && g.cfg.Meta().Version().Has(raftcore.FeatureDistinguishedNames) {
@@ -109,7 +109,7 @@ func (g *Gate) isAdmin(who acl.Caller) bool {
 	}
 
 	return slices.ContainsFunc(g.cfg.Admins, func(admin string) bool {
-		return admin == who.Principal || slices.Contains(who.Groups, admin)
+		return admin == who.Principal || slices.Contains(who.Groups.All(), admin)
 	}) || slices.Contains(g.adminCertificates, who.Certificate)
 }
 
@@ -132,7 +132,7 @@ func (g *Gate) GroupsOf(c Caller) []string {
 	}
 
 	rules := g.cfg.Meta().Access().Rules()
-	principals := slices.DeleteFunc(slices.Sorted(slices.Values(g.aclCaller(c).Groups)), func(p string) bool {
+	principals := slices.DeleteFunc(slices.Sorted(slices.Values(g.aclCaller(c).Groups.All())), func(p string) bool {
 		return len(rules.Of(p)) == 0 && !slices.Contains(g.cfg.Admins, p)
 	})
 	return groupNames(slices.Compact(principals))
