@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -171,7 +173,7 @@ func TestSchemaValidationOnlyReports(t *testing.T) {
 		}
 
 		f.wantHealthyWithNote("topic orders stores records that schema validation would reject")
-		f.wantHealthyWithNote("with client ID checkout has sent 2")
+		f.wantHealthyWithNote("with client ID checkout has sent invalid records (2)")
 		totals := f.Nodes[1].broker.InvalidRecords.Totals()
 		if got, want := fmt.Sprint(totals), "[{orders [0 0 0 0] [1 0 0 1] 0}]"; got != want {
 			t.Errorf("Totals() = %s, want %s", got, want)
@@ -232,20 +234,30 @@ func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
 		t.Errorf("Totals() = %s, want %s", got, want)
 	}
 
-	rules := schemarules.OfMap(map[string]string{
-		"confluent.value.schema.validation": "true", "schema.validation.payload": "true",
-	})
-	batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{slow})
-	must(t, err)
+	// After the first rejection, enough slow streams remain to hold the decode permits of a small host.
+	results := make(chan error, min(runtime.GOMAXPROCS(0), 4)+1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 
-	// Once the schema is cached, the check calls beforeWait only when it leaves the only slot.
-	f.wantAppend("rejects", client.Record{Value: framed(id, `"a"`)}, "")
-	hasWaited := false
-	result, err := f.Nodes[1].validateSchemas(t.Context(), "rejects", rules, batch, time.Second, func() {
-		hasWaited = true
-		f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
-	})
-	if err != nil || !hasWaited || !strings.Contains(fmt.Sprint(result.Violations), "exceeds the limit of 5s") {
-		t.Errorf("validateSchemas() = %v, %v, waited: %t; want a wait, and then the time limit", result, err, hasWaited)
+	for range cap(results) {
+		producer, err := f.admin.NewProducer(ctx, "rejects", client.ProducerConfig{})
+		must(t, err)
+		go func() {
+			_, err := producer.Append(ctx, 0, slow)
+			results <- errors.Join(err, producer.Close(ctx))
+		}()
+	}
+
+	if err := <-results; !strings.Contains(fmt.Sprint(err), "exceeds the limit of 5s") {
+		t.Errorf("Append(slow payload) = %v, want the time limit", err)
+	}
+	f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
+	if len(results) > 0 {
+		t.Error("the append to another topic waited for a second slow payload")
+	}
+
+	cancel()
+	for range cap(results) - 1 {
+		<-results
 	}
 }

@@ -54,6 +54,7 @@ type appendStream struct {
 	requestOrigin     broker.RequestOrigin
 	bufferReservation *flow.BufferReservation
 	decodePermit      *decodePermit
+	unsent            []*flow.Proposal // admitted items of the current request; only readLoop uses it
 	pipeline          *broker.AppendPipeline
 	wakeWriter        chan struct{} // signals the writing goroutine; capacity 1
 	wakeReader        chan struct{} // signals the reading goroutine after results were sent
@@ -125,6 +126,11 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 		forwardStreams:    map[raftcore.NodeID]*forwardStream{},
 		pipeline:          s.broker.Appender.NewPipeline(ctx),
 	}
+	st.pipeline.BeforeWait = func() {
+		st.decodePermit.release() // the host's other streams must not wait too
+		st.sendAdmitted()
+	}
+
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, st.pipeline.FlushThrottled)()
 	defer st.bufferReservation.Close()
 	defer s.decodeLimiter.unregisterStream(guard.ClientHost(ctx))
@@ -224,7 +230,7 @@ func (st *appendStream) waitBelowItemLimit() error {
 // whose partitions this node leads are passed to their replicas together.
 func (st *appendStream) startAppends(items []*multiraftv1.AppendItem) {
 	st.pipeline.BeginRequest()
-	local := make([]*flow.Proposal, 0, len(items))
+	st.unsent = make([]*flow.Proposal, 0, len(items))
 	for _, it := range items {
 		pi := st.addToPartitionQueue(it)
 		if st.service.cfg.Tracing.Tracer != nil {
@@ -235,10 +241,15 @@ func (st *appendStream) startAppends(items []*multiraftv1.AppendItem) {
 			continue
 		}
 		if pi.Replica != nil {
-			local = append(local, &pi.Proposal)
+			st.unsent = append(st.unsent, &pi.Proposal)
 		}
 	}
-	st.pipeline.SendToReplicas(local)
+	st.sendAdmitted()
+}
+
+func (st *appendStream) sendAdmitted() {
+	st.pipeline.SendToReplicas(st.unsent)
+	st.unsent = nil
 }
 
 // addToPartitionQueue adds an item to the end of its partition's queue.

@@ -66,20 +66,11 @@ const (
 	blockIfOverloaded
 )
 
-// validateAndAdmit calls prepareAppend for a gRPC client's batch, and reserves in-flight capacity.
-//
-// Streams (modes queueIfOverQuota and skipQuotaCheck) must pass arrivedAt, and must send the append
-// to the replica themselves. For a unary call, validateAndAdmit sends the append.
-func (s *Appender) validateAndAdmit(
-	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
-) error {
-	if err := s.prepareAppend(ctx, a, item, mode, nil); err != nil {
+// validateAndSend calls prepareAppend for the batch of a unary gRPC call, reserves in-flight capacity,
+// and sends the append to its replica.
+func (s *Appender) validateAndSend(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem) error {
+	if err := s.prepareAppend(ctx, a, item, sleepIfOverQuota, unaryCall{}); err != nil {
 		return err
-	}
-
-	if mode == queueIfOverQuota || mode == skipQuotaCheck {
-		a.Msg.MailboxSpan = s.deps.Proposer.StartDispatchSpan(a.Span)
-		return a.Admit(arrivedAt)
 	}
 
 	s.deps.Config.Counters.AppendsAdmitted.Add(1)
@@ -91,9 +82,9 @@ func (s *Appender) validateAndAdmit(
 // batch, applies the topic's settings and charges the user's quota.
 //
 // The caller must first set a.Replica and a.ResultReceiver. For a Kafka client's transactional
-// append, it must also set a.Msg.Transaction. group is nil unless the append comes from a Kafka client.
+// append, it must also set a.Msg.Transaction.
 func (s *Appender) prepareAppend(
-	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, group *AppendGroup,
+	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, source appendSource,
 ) error {
 	if err := s.deps.Backend.RoomFor(a.Replica); err != nil {
 		return err
@@ -149,7 +140,7 @@ func (s *Appender) prepareAppend(
 	}
 
 	if rules.Schemas.IsEnabled() {
-		if err := s.checkSchemas(ctx, item, batch.decompressedBytes, rules.Schemas, group); err != nil {
+		if err := s.checkSchemas(ctx, item, batch.decompressedBytes, rules.Schemas, source); err != nil {
 			return err
 		}
 	}
@@ -231,7 +222,7 @@ func (s *Appender) AppendOnce(
 				Proposal: flow.Proposal{ResultReceiver: result, Replica: h},
 				Span:     request.SpanFromContext(ctx),
 			}
-			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
+			if err := s.validateAndSend(ctx, a, it); err != nil {
 				return nil, err
 			}
 

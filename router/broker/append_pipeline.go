@@ -22,6 +22,10 @@ import (
 //
 // Only FlushThrottled may be called concurrently with other methods.
 type AppendPipeline struct {
+	// BeforeWait, if set, is called when Admit is about to block. It may call SendToReplicas.
+	BeforeWait func()
+	hasWaited  bool
+
 	appender   *Appender
 	ctx        context.Context
 	origin     RequestOrigin
@@ -89,7 +93,18 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
 	a.Replica = h
 	a.Msg.AdmittedAtNanos = p.requestArrivedAtNanos
-	return p.appender.validateAndAdmit(p.ctx, a, it, p.backpressure, p.requestArrivedAt)
+	err := p.appender.prepareAppend(p.ctx, a, it, p.backpressure, p)
+	if p.hasWaited {
+		// BeforeWait may have called SendToReplicas. Also, the wait must not count as time in flight.
+		p.hasWaited = false
+		p.BeginRequest()
+	}
+	if err != nil {
+		return err
+	}
+
+	a.Msg.MailboxSpan = p.appender.deps.Proposer.StartDispatchSpan(a.Span)
+	return a.Admit(p.requestArrivedAt)
 }
 
 // ReserveForForwarding counts an append that will be forwarded to another node against this node's

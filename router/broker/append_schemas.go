@@ -16,14 +16,45 @@ const (
 	// kafkaSchemaWaitMax is how long a Kafka append waits for the schema registry. It covers an
 	// election, because an error would let the producer's later batches overtake this one.
 	kafkaSchemaWaitMax = 10 * time.Second
-	// grpcSchemaWaitMax is lower, because the stream's earlier appends are sent only after the wait.
+	// grpcSchemaWaitMax is lower, because a gRPC producer keeps its order when it retries.
 	grpcSchemaWaitMax = 500 * time.Millisecond
 )
 
-// checkSchemas applies a topic's schema validation to an uncompressed batch. group is nil unless the
-// append comes from a Kafka client.
+// appendSource is the request or stream that an append belongs to.
+type appendSource interface {
+	// schemaWaitMax returns how long the append may wait for the schema registry.
+	schemaWaitMax() time.Duration
+	// beforeWait releases what other appends need, because this one is about to block.
+	beforeWait()
+}
+
+// unaryCall is the appendSource of an append that has a request of its own.
+type unaryCall struct{}
+
+func (unaryCall) schemaWaitMax() time.Duration { return grpcSchemaWaitMax }
+func (unaryCall) beforeWait()                  {}
+
+func (g *AppendGroup) beforeWait() { g.sendAdmitted() }
+
+func (g *AppendGroup) schemaWaitMax() time.Duration {
+	if g.admissionDeadline.IsZero() {
+		return kafkaSchemaWaitMax
+	}
+	return min(kafkaSchemaWaitMax, time.Until(g.admissionDeadline))
+}
+
+func (p *AppendPipeline) schemaWaitMax() time.Duration { return grpcSchemaWaitMax }
+
+func (p *AppendPipeline) beforeWait() {
+	p.hasWaited = true
+	if p.BeforeWait != nil {
+		p.BeforeWait()
+	}
+}
+
+// checkSchemas applies a topic's schema validation to an uncompressed batch.
 func (s *Appender) checkSchemas(
-	ctx context.Context, it *multiraftv1.AppendItem, batch []byte, rules schemarules.Rules, group *AppendGroup,
+	ctx context.Context, it *multiraftv1.AppendItem, batch []byte, rules schemarules.Rules, source appendSource,
 ) error {
 	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId())
 
@@ -39,15 +70,8 @@ func (s *Appender) checkSchemas(
 			t.GetName())
 	}
 
-	waitMax, beforeWait := grpcSchemaWaitMax, func() {}
-	if group != nil {
-		waitMax, beforeWait = kafkaSchemaWaitMax, group.sendAdmitted
-		if !group.admissionDeadline.IsZero() {
-			waitMax = min(waitMax, time.Until(group.admissionDeadline))
-		}
-	}
-
-	result, err := s.deps.Config.ValidateSchemas(ctx, t.GetName(), rules, batch, waitMax, beforeWait)
+	result, err := s.deps.Config.ValidateSchemas(ctx, t.GetName(), rules, batch, source.schemaWaitMax(),
+		source.beforeWait)
 	if len(result.Violations) > 0 {
 		caller, _ := access.CallerFromContext(ctx) // an in-process caller may have no identity
 		s.deps.InvalidRecords.Add(t, rules.OnlyReports, caller, &result)

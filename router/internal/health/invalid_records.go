@@ -72,7 +72,7 @@ func describeProducers(producers []*invalidRecordProducer) string {
 	var sentences []string
 	for _, p := range producers[:min(len(producers), invalidRecordProducersShownMax)] {
 		sentences = append(sentences, quote.Printable(fmt.Sprintf(
-			"user %s at %s with client ID %s has sent %d invalid records, and the latest, at %s, %s",
+			"user %s at %s with client ID %s has sent invalid records (%d), and the latest, at %s, %s",
 			cmp.Or(p.GetUser(), "(none)"), cmp.Or(p.GetHost(), "(unknown)"), cmp.Or(p.GetClientId(), "(none)"),
 			p.GetRecords(), time.UnixMilli(p.GetLatestMs()).UTC().Format(time.RFC3339), p.GetCause())))
 	}
