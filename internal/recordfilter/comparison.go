@@ -1,7 +1,6 @@
 package recordfilter
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -28,13 +27,18 @@ func numberQuery(n int) *gojq.Query {
 
 func compareOperands(_ any, operands []any) any {
 	left, right := gojq.TypeOf(operands[0]), gojq.TypeOf(operands[1])
-	switch {
-	case left == right || left == "null" || right == "null":
+	if left == right || left == "null" || right == "null" {
 		return gojq.Compare(operands[0], operands[1])
-	case left == "string" && right == "number":
-		return errors.New("a string is compared with a number; put a date in quotes, or use tonumber")
 	}
-	return fmt.Errorf("a value of type %s is compared with one of type %s", left, right)
+	return fmt.Errorf("cannot compare the types %s and %s; put a date in quotes, or use tonumber or numbers",
+		left, right)
+}
+
+// isCondition reports whether q has an operator other than a comma outside parentheses.
+func isCondition(q *gojq.Query) bool { return q.Term == nil && q.Op != gojq.OpComma }
+
+func isCallOf(q *gojq.Query, name string) bool {
+	return q.Term != nil && q.Term.Func != nil && q.Term.Func.Name == name
 }
 
 // checkMistakes rejects the operations that are valid in jq, but do not mean what their author expects.
@@ -43,12 +47,11 @@ func (s *subset) checkMistakes(q *gojq.Query, isRecord bool) {
 	_, isText := stringOf(q.Right)
 
 	switch left := q.Left; {
-	case q.Op == gojq.OpPipe && (left.Op == gojq.OpAnd || left.Op == gojq.OpOr || left.Op == gojq.OpEq):
-		if right := q.Right.Term; right == nil || right.Func == nil || right.Func.Name != "not" {
-			s.fail(`\|`, `| applies to the whole condition before it; use parentheses, as in `+
-				`.key == "a" and (.value.name | test("^b"))`)
-		}
-	case q.Op == gojq.OpComma && isConstantQuery(q.Right) && !isConstantQuery(left):
+	case q.Op == gojq.OpPipe && (left.Op == gojq.OpAnd || left.Op == gojq.OpOr ||
+		left.Op == gojq.OpEq && !isCallOf(q.Right, "not")):
+		s.fail(`\|`, `| applies to the whole condition before it; use parentheses, as in `+
+			`.key == "a" and (.value.name | test("^b"))`)
+	case q.Op == gojq.OpComma && (isCondition(left) || isCondition(q.Right)):
 		s.fail(`,`, "a comma starts a second condition; write numbers without separators, and use IN for a list")
 	case isComparison && isText && isRecord && left.Term != nil && left.Term.Index != nil &&
 		slices.Contains(numberFields, left.Term.Index.Name) && len(left.Term.SuffixList) == 0:

@@ -95,7 +95,7 @@ func hintFor(text string) string {
 	case strings.Contains(strings.ToLower(code), " in "):
 		return `; write a list as in .value.status | IN("NEW", "PAID")`
 	case strings.ContainsFunc(code, func(r rune) bool { return r >= utf8.RuneSelf }):
-		return `; put a name with other characters than a to z in quotes, as in .value["größe"]`
+		return `; put a name with characters other than a to z in quotes, as in .value["größe"]`
 	case strings.Contains(code, ":"):
 		return `; write a condition like .value.status == "PAID"`
 	}

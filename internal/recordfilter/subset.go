@@ -22,7 +22,7 @@ var functions = map[string]function{
 	"IN": {1, 1, false}, "all": {0, 2, false}, "any": {0, 2, false}, "ascii_downcase": {0, 0, true},
 	"ascii_upcase": {0, 0, true}, "contains": {1, 1, false}, "endswith": {1, 1, false}, "has": {1, 1, false},
 	"length": {}, "not": {}, "select": {1, 1, false}, "startswith": {1, 1, false}, "test": {1, 2, false},
-	"tonumber": {}, "tostring": {0, 0, true}, "type": {},
+	"numbers": {}, "strings": {}, "tonumber": {}, "tostring": {0, 0, true}, "type": {},
 }
 
 var operators = []gojq.Operator{gojq.OpPipe, gojq.OpComma, gojq.OpAnd, gojq.OpOr, gojq.OpAlt,

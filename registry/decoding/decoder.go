@@ -82,7 +82,7 @@ type lookupError struct{ error }
 
 func (e lookupError) Unwrap() error { return e.error }
 
-// MayHideValue reports whether an error of Decode leaves the record's content open, because the schema
+// MayHideValue reports whether an error of Decode leaves the record's content unknown, because the schema
 // could not be read. That excludes an unknown ID, since any binary data can start with a zero byte.
 func MayHideValue(err error) bool {
 	_, ok := errors.AsType[lookupError](err)
