@@ -33,6 +33,10 @@ var settingsByKafkaKey = map[string]string{
 	"node.id":                             "node-id",
 	"producer.id.expiration.ms":           "producer-expiry",
 	"sasl.enabled.mechanisms":             "kafka-sasl",
+	"sasl.oauthbearer.expected.audience":  "oauth-audience",
+	"sasl.oauthbearer.expected.issuer":    "oauth-issuer",
+	"sasl.oauthbearer.jwks.endpoint.url":  "oauth-keys",
+	"sasl.oauthbearer.sub.claim.name":     "oauth-user-claim",
 	"ssl.client.auth":                     "client-tls-ca kafka-tls-client-auth",
 	"ssl.keystore.location":               "client-tls-cert client-tls-key",
 	"ssl.truststore.location":             "client-tls-ca",
@@ -48,6 +52,7 @@ var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
 		"set it for each topic with mrctl topic alter --config"},
 	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
 	{"sasl.", "SCRAM and PLAIN are always available, oauth-keys enables OAUTHBEARER, and kafka-sasl requires a login"},
+	{"ssl.principal.mapping.rules", "a certificate matches its common name and its distinguished name, so remove it"},
 	{"listener.name.", "name the listener in kafka-addr, and use that name in kafka-tls, kafka-tls-cert, " +
 		"kafka-tls-key, kafka-tls-ca, kafka-tls-client-auth and kafka-sasl"},
 	{"process.roles replica.selector.class min.insync.replicas unclean.leader. auto.leader. log.flush. offsets. " +
