@@ -31,8 +31,8 @@ func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 		}
 
 		list := strings.Join(strings.Fields(g.runAsRoot("user", "list")), " ")
-		if want := "billing password 0 10MB/s 1MB/s (default) root password 0 " +
-			"unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
+		if want := "billing password 0 10MB/s 1MB/s (default) - root password 0 " +
+			"unlimited 1MB/s (default) -"; !strings.HasSuffix(list, want) {
 			t.Errorf("user list printed %q, want suffix %q", list, want)
 		}
 

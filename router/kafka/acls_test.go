@@ -180,7 +180,7 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 			"LITERAL or PREFIXED": func(a *kmsg.CreateACLsRequestCreation) {
 				a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 			},
-			"must be User:NAME": func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
+			"must be User:NAME": func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Role:x" },
 			"kafka-cluster": func(a *kmsg.CreateACLsRequestCreation) {
 				a.ResourceType = kmsg.ACLResourceTypeCluster
 				a.Operation = kmsg.ACLOperationAlter

@@ -33,7 +33,7 @@ var nonAdminRequests = map[string]string{
 		AlterReplicaLogDirs CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
 		AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeProducers ListTransactions DescribeTransactions`,
 	"POST": `/v1/topics/{topic}/records /v1/queues/{queue}/ /v1/queues/{queue}/receive
-		/v1/queues/{queue}/redrive`,
+		/v1/queues/{queue}/redrive /sign-out`,
 }
 
 // auditCase is a request, and the audit log lines that it must produce in a cluster of three nodes
@@ -185,6 +185,8 @@ func grpcQueueCases(id uint64) []auditCase {
 		{consoleForm{"/pause-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=true"},
 		{consoleForm{"/resume-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=(default)"},
 		{consoleForm{"/retry-queue", "name=dead"}, "done retry-dead-records group:dead topic=dead partition=0"},
+		{consoleForm{"/dead-records", fmt.Sprintf("name=jobs&record=%d.0.5", id)},
+			"done retry-dead-records group:jobs topic=mirrored partition=0 offset=5"},
 		{&v1.DeleteQueueRequest{Group: "jobs"}, "done delete-queue group:jobs"},
 	}
 }
