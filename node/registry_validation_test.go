@@ -252,8 +252,8 @@ func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
 		t.Errorf("Append(slow payload) = %v, want the time limit", err)
 	}
 	f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
-	if len(results) > 0 {
-		t.Error("the append to another topic waited for a second slow payload")
+	if got := f.Nodes[1].broker.InvalidRecords.Totals()[0].Rejected[schemarules.InvalidPayload]; got != 1 {
+		t.Errorf("the append to another topic ended after %d slow payloads, want 1", got)
 	}
 
 	cancel()
