@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -217,8 +218,7 @@ func TestSchemaValidationRejectsNothingWithoutRegistry(t *testing.T) {
 }
 
 func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
-	testkit.Integration(t)
-	t.Parallel()
+	testkit.Integration(t)                                                  // not parallel, because it reads the stacks of all goroutines
 	f := startRegistry(t, 1, func(c *Config) { c.MemoryBytes = 512 << 20 }) // one slot
 	slowSchema := sr.Schema{Type: sr.TypeJSON, Schema: `{"pattern":"^(?!_)([a-z]+ ?)+$"}`}
 	var id int
@@ -234,7 +234,7 @@ func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
 		t.Errorf("Totals() = %s, want %s", got, want)
 	}
 
-	// After the first rejection, enough slow streams remain to hold the decode permits of a small host.
+	// The slow streams outnumber the decode permits of a small host.
 	results := make(chan error, min(runtime.GOMAXPROCS(0), 4)+1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -248,12 +248,17 @@ func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
 		}()
 	}
 
+	stacks := make([]byte, 64<<20)
+	testkit.Eventually(t, "the node checks all slow payloads at once", func() bool {
+		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte(".checkPayload(")) >= cap(results)
+	})
+
+	f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
+	if got := f.Nodes[1].broker.InvalidRecords.Totals(); len(got) > 1 {
+		t.Errorf("Totals() = %v, want the append to another topic to end before any slow payload", got)
+	}
 	if err := <-results; !strings.Contains(fmt.Sprint(err), "exceeds the limit of 5s") {
 		t.Errorf("Append(slow payload) = %v, want the time limit", err)
-	}
-	f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
-	if got := f.Nodes[1].broker.InvalidRecords.Totals()[0].Rejected[schemarules.InvalidPayload]; got != 1 {
-		t.Errorf("the append to another topic ended after %d slow payloads, want 1", got)
 	}
 
 	cancel()
