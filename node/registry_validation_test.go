@@ -217,8 +217,9 @@ func TestSchemaValidationRejectsNothingWithoutRegistry(t *testing.T) {
 	})
 }
 
+// TestSlowPayloadDelaysNoOtherTopic is not parallel, because it reads the stacks of all goroutines.
 func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
-	testkit.Integration(t)                                                  // not parallel, because it reads the stacks of all goroutines
+	testkit.Integration(t)
 	f := startRegistry(t, 1, func(c *Config) { c.MemoryBytes = 512 << 20 }) // one slot
 	slowSchema := sr.Schema{Type: sr.TypeJSON, Schema: `{"pattern":"^(?!_)([a-z]+ ?)+$"}`}
 	var id int
