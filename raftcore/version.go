@@ -24,8 +24,14 @@ const (
 	Version9  Version = 9
 	Version10 Version = 10
 	Version11 Version = 11
+	Version12 Version = 12
+
+	// OldestRunningVersion is the version of the previous release, and the lowest at which a node
+	// runs. A node raises an older data directory to this version when it opens it. Only state machines
+	// and decoders check for the features up to this version, because they also read older data.
+	OldestRunningVersion = Version11
 	// LatestSupportedVersion is the latest version that this build supports.
-	LatestSupportedVersion = Version11
+	LatestSupportedVersion = Version12
 )
 
 // Feature is a change to a log, a state machine, a stored value or a message that an earlier build
