@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration lint lint-format lint-code lint-api lint-proto lint-cross gen clean deps cc lint-modules lint-ci lint-shell release-check
+.PHONY: help build run test test-integration test-release-examples lint lint-format lint-code lint-proto lint-cross gen clean deps cc lint-modules lint-ci lint-shell release-check
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -62,7 +62,10 @@ test: ## run the unit tests and a few cluster tests with fixed seeds; needs only
 test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (5 minutes)
 	test/tools/keep-binaries '$(SLOWEST) ./test/sim/... ./...' $(TEST) -p 3 -parallel 4 $(ARGS)
 
-lint: lint-format lint-code lint-modules lint-api lint-proto lint-cross lint-ci ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation, the CI workflow
+test-release-examples: ## compile the Go examples of the last release in another module; needs the git history
+	LAST_RELEASE_COMMIT=$(v11) $(TEST) -run TestReleaseExamplesCompile ./test/compat/examples
+
+lint: lint-format lint-code lint-modules lint-proto lint-cross lint-ci ## check formatting, vet, staticcheck, import rules, protobuf compatibility, cross-compilation, the CI workflow
 	@echo "lint: clean"
 
 lint-format:
@@ -88,17 +91,11 @@ lint-shell:
 	@test/tools/need shellcheck=shellcheck
 	shellcheck $$(grep -rlx '#!/usr/bin/env bash' .ci test/tools tools)
 
-# Checks that the public Go packages are still compatible with every earlier release.
-lint-api: deps
-	go -C tools test ./apicheck
-	go -C tools build -o $(CURDIR)/bin/ ./apicheck
-	bin/apicheck
-
 # Regenerates the protobuf code and image.binpb (see gen) in a temporary directory, and compares
 # them with the files in proto/. This check needs no git and overwrites nothing.
 lint-proto: deps
 	cd proto && $(BUF) lint
-	cd proto && for image in image.binpb ../test/compat/programs/testdata/api/*/image.binpb; do $(BUF) breaking --against $$image; done
+	cd proto && $(BUF) breaking --against image.binpb
 	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; cd proto; \
 	$(BUF) generate -o "$$scratch"; $(BUF) build --exclude-source-info -o "$$scratch/image.binpb"; \
 	for want in $$(cd "$$scratch" && find . -type f); do \

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/internal/ports"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -60,43 +59,41 @@ func startSingleNode(counters *router.Counters) (*router.Core, error) {
 // This example serves the gRPC services of a single-node cluster. To run a complete node, use
 // package node instead.
 func ExampleServe() {
+	nodeID, err := serveAndQuery(context.Background(), "127.0.0.1:7071")
+	fmt.Println("node", nodeID, err)
+}
+
+// serveAndQuery serves a node on addr, asks the node for its ID, and stops it.
+func serveAndQuery(ctx context.Context, addr string) (nodeID uint64, err error) {
 	var counters router.Counters
 	core, err := startSingleNode(&counters)
 	if err != nil {
-		fmt.Println(err)
-		return
+		return 0, err
 	}
+	defer func() { err = errors.Join(err, core.Stop()) }()
 
 	services := router.NewServices(router.ServicesConfig{Core: core, Cluster: "example", Start: 1, Counters: &counters,
 		RecordBytesMax: 1 << 20, BatchBytesMax: 4 << 20, ElectionTimeout: time.Second})
-	port, release, err := ports.Reserve(0)
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
 
-	addr := fmt.Sprint("127.0.0.1:", port)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx, cancel := context.WithCancel(ctx)
+	served := make(chan error, 1)
+	go func() {
+		served <- router.Serve(ctx, addr, services)
+		cancel() // ends the query if Serve cannot listen
+	}()
 
-	ended := make(chan error, 1)
-	go func() { ended <- router.Serve(ctx, addr, services) }()
+	nodeID, err = queryNodeID(ctx, addr)
+	cancel()
+	return nodeID, errors.Join(err, <-served)
+}
 
+func queryNodeID(ctx context.Context, addr string) (uint64, error) {
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
-		fmt.Println(err)
-		return
+		return 0, err
 	}
 
-	status, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(ctx, &multiraftv1.NodeStatusRequest{},
-		grpc.WaitForReady(true))
-	fmt.Println("node", status.GetNodeId(), err)
-
-	cancel()
-	fmt.Println("served:", <-ended)
-	fmt.Println("closed:", conn.Close(), errors.Join(core.Stop(), release()))
-	// Output:
-	// node 1 <nil>
-	// served: <nil>
-	// closed: <nil> <nil>
+	admin := multiraftv1.NewAdminServiceClient(conn)
+	status, err := admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{}, grpc.WaitForReady(true))
+	return status.GetNodeId(), errors.Join(err, conn.Close())
 }

@@ -58,7 +58,7 @@ func TestGoInstallFromGit(t *testing.T) {
 func TestGoGetLibrariesFromGit(t *testing.T) {
 	o := newUserGoModule(t)
 	for _, name := range []string{"client", "node"} {
-		text, err := os.ReadFile("../../compat/programs/testdata/" + name + ".go.txt")
+		text, err := os.ReadFile("../../../" + name + "/example_test.go")
 		must(t, err)
 		must(t, os.MkdirAll(filepath.Join(o.dir, name), 0o755))
 		must(t, os.WriteFile(filepath.Join(o.dir, name, "example_test.go"), text, 0o644))
