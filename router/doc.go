@@ -8,9 +8,8 @@
 //
 //	client request --> Services --> admission control --> Router actor --> replica mailbox
 //	peer frame ------> Core ----------------------------> Router actor --> replica mailboxes
-//	peer RPC --------> Peers ---------------------------> Router actor --> replica mailbox
 //
-// The types in this package are aliases. The implementation is in these subpackages:
+// Most types in this package are aliases. The implementation is in these subpackages:
 //
 //	dispatch  the Router actor and its routing table
 //	broker    appends, fetches and admin operations, independent of the protocol

@@ -2,11 +2,8 @@ package router
 
 import (
 	"context"
-	"net"
+	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -17,30 +14,40 @@ func Serve(ctx context.Context, addr string, services ...Service) error {
 	return api.Serve(ctx, addr, services...)
 }
 
-// The gRPC services and their server.
 type (
-	// Service is a gRPC service that a [Server] can serve.
+	// Service is a gRPC service that [Serve] can serve.
 	Service = api.Service
 	// Services implements the client-facing gRPC services of one node. It validates each request
 	// and passes it to a local replica, or forwards it to the node that can handle it.
 	Services = api.Services
-	// ServicesConfig holds the dependencies and limits of [Services].
-	ServicesConfig = api.ServicesConfig
-	// TracingConfig configures tracing for [Services]. The zero value disables tracing.
-	TracingConfig = api.TracingConfig
-	// Traces stores sampled traces.
-	Traces = api.Traces
-	// Backend is the subset of [Core] that [Services] depends on.
-	Backend = api.Backend
-	// Peers handles the standard Raft RPCs from other nodes, such as AppendEntries and RequestVote.
-	// Each request addresses one Raft group.
-	Peers = api.Peers
-	// Server is the gRPC server that clients connect to. It also serves grpc.health.v1 and
-	// reflection.
-	Server = api.Server
-	// ServerConfig holds the optional settings of a [Server]. The zero value is valid.
-	ServerConfig = api.ServerConfig
 )
+
+// ServicesConfig holds the dependencies and limits of [Services].
+type ServicesConfig struct {
+	Core     *Core
+	Cluster  string // the cluster's UUID
+	Start    uint64 // a counter that increases each time the node starts
+	Counters *Counters
+	// RecordBytesMax limits the size of a record's key, value and headers together. BatchBytesMax
+	// limits the size of a batch. Neither may exceed the maximum size of a Raft log entry.
+	RecordBytesMax, BatchBytesMax int
+	// ElectionTimeout is the Raft election timeout. A read fails after its replica has had no
+	// leader for ten election timeouts.
+	ElectionTimeout time.Duration
+}
+
+// NewServices creates the gRPC services of a node.
+func NewServices(cfg ServicesConfig) *Services {
+	return api.NewServices(api.ServicesConfig{
+		Core:            cfg.Core,
+		Cluster:         cfg.Cluster,
+		Start:           cfg.Start,
+		Counters:        cfg.Counters,
+		RecordBytesMax:  cfg.RecordBytesMax,
+		BatchBytesMax:   cfg.BatchBytesMax,
+		ElectionTimeout: cfg.ElectionTimeout,
+	})
+}
 
 // These types make up the actor system that executes the requests of the gRPC services.
 type (
@@ -53,44 +60,13 @@ type (
 	Sender = dispatch.Sender
 	// Counters holds the router metrics of one node.
 	Counters = dispatch.Counters
-	// Tables holds the latest routing [Table] that the Router actor published. Create it with
+	// Tables holds the latest routing table that the Router actor published. Create it with
 	// [NewTables].
 	Tables = dispatch.Tables
-	// Table is an immutable snapshot of the routing state, including the cluster metadata and the
-	// replicas on this node.
-	Table = dispatch.Table
-	// Hosted is a handle to a replica on this node.
-	Hosted = dispatch.Hosted
-	// Routed is a message addressed to this node's replica of a Raft group. If the node has no such
-	// replica, the sender receives [ErrNotHosted].
-	Routed = dispatch.Routed
-	// Liveness is an immutable snapshot of how recently this node received a message from each of
-	// the other nodes.
-	Liveness = dispatch.Liveness
 )
-
-// ErrNotHosted is returned for a request to a Raft group that has no replica on this node.
-var ErrNotHosted = dispatch.ErrNotHosted
 
 // StartCore starts the Router actor, which starts the replicas that it finds in the node's store.
 func StartCore(cfg Config) *Core { return dispatch.StartCore(cfg) }
 
 // NewTables returns a [Tables] that holds an empty routing table.
 func NewTables() *Tables { return dispatch.NewTables() }
-
-// NewServices creates the gRPC services of a node.
-func NewServices(cfg ServicesConfig) *Services { return api.NewServices(cfg) }
-
-// NewServer creates a server for the given services. The server takes ownership of lis.
-func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server {
-	return api.NewServer(lis, cfg, services...)
-}
-
-// TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
-// sampled. The interceptor skips the AppendOnce RPC, whose handler records its own spans.
-func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor { return api.TraceCalls(tracer) }
-
-// IsRetriable reports whether a request that failed with err may succeed if it is sent again, to
-// this node or another. It treats an unknown outcome as retriable, so use it only for requests that
-// are safe to repeat.
-func IsRetriable(err error) bool { return api.IsRetriable(err) }

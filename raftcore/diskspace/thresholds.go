@@ -2,7 +2,7 @@ package diskspace
 
 const (
 	// lowBytesMax leaves space for the appends that are already in progress (at most
-	// router.ServicesConfig.AdmittedBytesMax), and for the store's flushes and compactions.
+	// api.ServicesConfig.AdmittedBytesMax), and for the store's flushes and compactions.
 	lowBytesMax      = 512 << 20
 	criticalBytesMax = 128 << 20
 )

@@ -47,7 +47,7 @@ type Backend interface {
 	Raise(raftcore.Version)
 }
 
-// Config holds the dependencies and settings of a broker. router.ServicesConfig documents
+// Config holds the dependencies and settings of a broker. api.ServicesConfig documents
 // most fields, under their released names.
 type Config struct {
 	Backend        Backend
