@@ -9,7 +9,7 @@
 SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /share /transaction /acl) \
 	$(addprefix ./test/,compat/examples e2e/protocol kafka/diff layers) ./internal/ports \
-	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
+	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,grpc harness)
 # test-mutations runs the long tests of test/sim/planted.
 NOT_IN_REST := ./node/... ./router/... ./cmd/... ./test/sim/planted
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages

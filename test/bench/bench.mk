@@ -4,13 +4,12 @@
 
 .PHONY: bench test-bench
 
-NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror sealing speed startup tenants,$(CASE))
-bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) $(if $(filter queues,$(CASE)),bin/queues/ShareProbe.class) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
+NEEDS_KAFKA := $(filter kafka speed startup tenants,$(CASE))
+bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
-	$(if $(filter distant,$(CASE)),@$(NEED_NETNS) kcat=kcat)
 	@go build -o bin/bench ./test/bench
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
 
-test-bench: build deps bin/kafka/server ## test the benchmark tools, with one short run against Apache Kafka
+test-bench: build deps ## test the benchmark tools, with one short run against real nodes
 	cd test/tools/powercut && go test -count=1 ./...
 	BENCH_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m $(ARGS) ./test/bench/...

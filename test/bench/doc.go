@@ -1,7 +1,7 @@
 // Command bench runs one benchmark against servers that it starts on this machine.
 //
-//	make bench CASE=transactions ARGS='-parts latency'
-//	bin/bench transactions -parts latency
+//	make bench CASE=speed ARGS='-cases reads'
+//	bin/bench speed -cases reads
 //
 // `bin/bench help` lists the cases, and `bin/bench CASE -h` lists the flags of one. The default
 // case is grpc. Results go to standard output. docs/benchmarks.md has the published results.

@@ -11,26 +11,14 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/multiraftd/multiraftd/test/bench/internal/compaction"
 	"github.com/multiraftd/multiraftd/test/bench/internal/cost"
-	"github.com/multiraftd/multiraftd/test/bench/internal/distant"
-	"github.com/multiraftd/multiraftd/test/bench/internal/fsync"
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
-	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
 	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
-	"github.com/multiraftd/multiraftd/test/bench/internal/largebatch"
-	"github.com/multiraftd/multiraftd/test/bench/internal/mirror"
-	"github.com/multiraftd/multiraftd/test/bench/internal/queueload"
-	"github.com/multiraftd/multiraftd/test/bench/internal/queues"
-	"github.com/multiraftd/multiraftd/test/bench/internal/registry"
-	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
-	"github.com/multiraftd/multiraftd/test/bench/internal/sealing"
 	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
 	"github.com/multiraftd/multiraftd/test/bench/internal/speed"
 	"github.com/multiraftd/multiraftd/test/bench/internal/startup"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tenants"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tiering"
-	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
 	"github.com/multiraftd/multiraftd/test/bench/internal/uptime"
 	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 )
@@ -43,26 +31,14 @@ var cases = []struct {
 }{
 	{"grpc", grpc.Run, "mrbench against three nodes; also compares builds and flags (1 minute)"},
 	{"kafka", kafka.Run, "Apache Kafka's own tools and hard loads, compared with Kafka (50 minutes; -short for 3)"},
-	{"fsync", fsync.Run, "large batches, compared with Kafka with and without fsync (30 minutes; -short for 2)"},
 	{"cost", cost.Run, "CPU time and work per batch, compared with a minimal server and other builds (3 minutes)"},
 	{"speed", speed.Run, "reads, cloud volumes and serial stages, compared with another build (root; 15 minutes)"},
-	{"restarts", restarts.Run, "a rolling restart of a consumer group, compared with Kafka (20 minutes)"},
-	{"compaction", compaction.Run, "log compaction, compared with Kafka"},
-	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
-	{"mirror", mirror.Run, "mrctl mirror from a Kafka broker, compared with MirrorMaker 2 (6 minutes; -short for 2)"},
-	{"queues", queues.Run, "Java share consumers with slow and failing jobs, compared with Kafka (4 minutes)"},
-	{"queue-load", queueload.Run, "queues with many idle workers, backlogs, delayed jobs and an outage (9 minutes)"},
-	{"registry", registry.Run, "latency, load time and memory of the schema registry (-short for 500 schemas)"},
-	{"sealing", sealing.Run, "sealed files on a cloud volume, with Kafka's replay (root; 11 minutes)"},
-	{"large-batches", largebatch.Run, "twenty producers of 16 MB batches, on nodes with 512 MiB (1 minute)"},
-	{"distant", distant.Run, "mrctl produce at a round trip of 80 ms, compared with kcat (root; 1 minute)"},
 	{"tiering", tiering.Run, "remote reads, a move and a paused object store (14 minutes; -short for 2)"},
 	{"startup", startup.Run, "the time to the first consumed record, compared with Kafka and kfake (3 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"year", uptime.RunYear, "checks that a year of throwaway applications leaves nothing growing (18 minutes)"},
 	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 10 minutes)"},
 	{"tenants", tenants.Run, "a steady tenant beside careless ones, compared with Kafka (14 minutes)"},
-	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
 
 func main() {
@@ -91,7 +67,7 @@ func run(ctx context.Context, args []string) error {
 		if c.name == args[0] {
 			return c.run(ctx, args[1:])
 		}
-		usage += fmt.Sprintf("\n  %-13s %s", c.name, c.summary)
+		usage += fmt.Sprintf("\n  %-8s %s", c.name, c.summary)
 	}
 
 	if args[0] != "help" {

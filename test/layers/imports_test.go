@@ -39,7 +39,7 @@ var prohibitions = []prohibition{
 		"command families do not import each other"},
 	{"examples/...", "cmd/... mirror/... router/... registry/... actors/... transport/... raftcore/... internal/...",
 		"", "an example uses only the packages that applications need"},
-	{"cmd/mrbench/load", product, "", "it also measures other systems"},
+	{"cmd/mrbench/load", product, "", "the load generator knows only its Producer interface"},
 	{"node/httpapi", "router/... actors/... raftcore/...", "", "the HTTP API is a client of the gRPC services"},
 	{"node/... router/...", "mirror/... client/...", "", "a node is not a client"},
 

@@ -1,6 +1,5 @@
 // Package load is the load generator of mrbench. Its simulated clients append records through any
-// Producer and collect throughput and latency statistics. `make bench CASE=fsync` uses it to put
-// the same load on Apache Kafka.
+// Producer and collect throughput and latency statistics.
 //
 // # Scheduling
 //
@@ -13,8 +12,8 @@
 // sent.
 //
 // A Generator (one per client) adds a record to its window and passes it to the Producer. When the
-// cluster responds, the Producer calls CompleteRecord. That call removes the record from the window
-// and adds its latency to a histogram.
+// cluster responds, the Producer calls CompleteOldestRecords. That call removes the record from the
+// window and adds its latency to a histogram.
 //
 // A client moves to the next partition when it has filled a batch, when the linger time has passed,
 // or when it has sent a quarter of its window to the current partition.

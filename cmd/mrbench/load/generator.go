@@ -20,7 +20,7 @@ const (
 )
 
 // Producer sends records to the system under test. It reports the result of each record by calling
-// the Generator's CompleteOldestRecords or CompleteRecord method.
+// the Generator's CompleteOldestRecords method.
 type Producer interface {
 	// Append submits the record with the given sequence number to a partition. It may block, and
 	// must not retain value. If it returns an error, the record was not accepted and no result is
@@ -56,7 +56,7 @@ type Generator struct {
 	currentPartition, batchRecordsLeft, batchBytesLeft int
 	lingerDeadline                                     time.Duration
 
-	// CompleteOldestRecords and CompleteRecord write the following fields. Except for the atomic
+	// CompleteOldestRecords writes the following fields. Except for the atomic
 	// ackedRecordCount, the fields are read only after the producer is closed.
 	ackMu            sync.Mutex
 	ackedRecordCount atomic.Uint64
@@ -164,30 +164,13 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 }
 
 // CompleteOldestRecords reports err as the result of the given number of in-flight records of a
-// partition, starting with the oldest. Use it in a Producer that completes each partition's records
-// in order.
+// partition, starting with the oldest.
 func (g *Generator) CompleteOldestRecords(partition, records int, err error) {
-	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) {
-		return g.inFlight.removeOldest(partition, records, visit)
-	})
-}
-
-// CompleteRecord reports err as the result of the in-flight record with the given sequence number.
-// Use it in a Producer that can complete records out of order.
-func (g *Generator) CompleteRecord(partition int, sequence uint64, err error) {
-	g.completeInFlightRecords(partition, 1, err, func(visit func(*inFlightSlot)) (int, bool) {
-		return g.inFlight.removeBySequence(partition, sequence, visit)
-	})
-}
-
-func (g *Generator) completeInFlightRecords(
-	partition, records int, err error, removeFromWindow func(visit func(*inFlightSlot)) (removed int, queueEmpty bool),
-) {
 	g.ackMu.Lock()
 	defer g.ackMu.Unlock()
 
 	now := g.timeSinceStart()
-	removed, queueEmpty := removeFromWindow(func(s *inFlightSlot) {
+	removed, queueEmpty := g.inFlight.removeOldest(partition, records, func(s *inFlightSlot) {
 		if err != nil {
 			g.failedSequences.add(s.sequence)
 		} else {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -262,53 +261,6 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 		if w.isFull() != (inFlight == 16) {
 			t.Fatalf("isFull() = %v with %d of 16 records in flight, want %v", w.isFull(), inFlight, inFlight == 16)
 		}
-	}
-}
-
-func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
-	rng := rand.New(rand.NewPCG(8, 9))
-	w := newInFlightWindow(16, 2)
-	var model [2][]uint64
-	for seq := range uint64(10000) {
-		p := int(seq % 2)
-		if !w.isFull() {
-			w.add(p, seq, time.Duration(seq))
-			model[p] = append(model[p], seq)
-		}
-		if len(model[p]) == 0 || rng.IntN(3) == 0 {
-			continue
-		}
-
-		at := rng.IntN(len(model[p]))
-		want := model[p][at]
-		model[p] = slices.Delete(model[p], at, at+1)
-		taken, empty := w.removeBySequence(p, want, func(s *inFlightSlot) {
-			if s.sequence != want || s.appendedAt != time.Duration(want) {
-				t.Fatalf("removeBySequence() removed %+v, want sequence and append time %d", s, want)
-			}
-		})
-		if taken != 1 || empty != (len(model[p]) == 0) {
-			t.Fatalf("removeBySequence() = %d, empty %v with %d records left, want 1, %v",
-				taken, empty, len(model[p]), len(model[p]) == 0)
-		}
-	}
-
-	for p := range model { // the remaining records must still be in order
-		w.removeOldest(p, 16, func(s *inFlightSlot) {
-			if s.sequence != model[p][0] {
-				t.Fatalf("removeOldest() removed sequence %d, want %d", s.sequence, model[p][0])
-			}
-			model[p] = model[p][1:]
-		})
-
-		if len(model[p]) != 0 || w.headSlotByPartition[p] != noSlotIndex || w.tailSlotByPartition[p] != noSlotIndex {
-			t.Errorf("draining partition %d left sequences %v, want none and the head and tail slots cleared",
-				p, model[p])
-		}
-	}
-
-	if taken, _ := w.removeBySequence(0, 12345, func(*inFlightSlot) {}); taken != 0 {
-		t.Errorf("removeBySequence(unknown sequence) removed %d records, want 0", taken)
 	}
 }
 

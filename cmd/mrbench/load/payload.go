@@ -102,11 +102,3 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	return client, sequence, true, matchesMaskedRandomBytes(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:],
 		invertibleHash64(recordID))
 }
-
-// SequenceFromValue returns the sequence number in the header of a pseudorandom (non-text) value. A
-// Producer needs it if its acknowledgments carry only the record value.
-func SequenceFromValue(value []byte) uint64 {
-	stamp := [ValueHeaderBytes]byte(value)
-	restoreOriginalHeader(stamp[:])
-	return binary.BigEndian.Uint64(stamp[4:]) & sequenceMask
-}

@@ -66,9 +66,9 @@ func TestParseValueDetectsBitFlips(t *testing.T) {
 			value := p.NewValueBuffer()
 			p.FillValue(value, ClientsMax-1, sequence)
 			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours ||
-				!intact || SequenceFromValue(value) != sequence {
+				!intact {
 				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want %d, %d, true, "+
-					"true, with SequenceFromValue agreeing", size, client, seq, ours, intact, ClientsMax-1, sequence)
+					"true", size, client, seq, ours, intact, ClientsMax-1, sequence)
 			}
 
 			if _, _, ours, _ := NewPayload(4, size).ParseValue(value); ours {

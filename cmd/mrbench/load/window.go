@@ -17,7 +17,7 @@ type inFlightSlot struct {
 
 // inFlightWindow tracks one client's unacknowledged records in a fixed number of slots. The client
 // waits when no slot is free. The slots in use form one queue per partition, because a partition's
-// acknowledgments arrive mostly in order.
+// acknowledgments arrive in order.
 type inFlightWindow struct {
 	mu                                       sync.Mutex
 	slots                                    []inFlightSlot
@@ -102,46 +102,6 @@ func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot
 
 	w.signalSlotFreed()
 	return removed, queueEmpty
-}
-
-// removeBySequence removes the record with the given sequence number from any position in the
-// partition's queue and calls visit for it. It returns the number removed (0 or 1) and whether the
-// queue is now empty.
-func (w *inFlightWindow) removeBySequence(
-	partition int, sequence uint64, visit func(*inFlightSlot),
-) (removed int, queueEmpty bool) {
-	w.mu.Lock()
-	prev := int32(noSlotIndex)
-	i := w.headSlotByPartition[partition]
-	for i != noSlotIndex && w.slots[i].sequence != sequence {
-		prev, i = i, w.slots[i].nextSlotIndex
-	}
-
-	if i != noSlotIndex {
-		visit(&w.slots[i])
-		removed = 1
-		w.unlinkSlot(partition, prev, i)
-		w.slots[i].nextSlotIndex = w.freeListHead
-		w.freeListHead = i
-	}
-
-	queueEmpty = w.headSlotByPartition[partition] == noSlotIndex
-	w.mu.Unlock()
-
-	w.signalSlotFreed()
-	return removed, queueEmpty
-}
-
-// unlinkSlot removes slot i from the partition's queue. prev is the slot that precedes slot i.
-func (w *inFlightWindow) unlinkSlot(partition int, prev, i int32) {
-	if prev == noSlotIndex {
-		w.headSlotByPartition[partition] = w.slots[i].nextSlotIndex
-	} else {
-		w.slots[prev].nextSlotIndex = w.slots[i].nextSlotIndex
-	}
-	if w.tailSlotByPartition[partition] == i {
-		w.tailSlotByPartition[partition] = prev
-	}
 }
 
 func (w *inFlightWindow) signalSlotFreed() {

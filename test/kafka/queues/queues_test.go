@@ -103,7 +103,7 @@ func countJobs(t *testing.T, deliveries []delivery) int {
 	return len(isConfirmed)
 }
 
-// These are the scenarios of `make bench CASE=queues` whose results do not depend on speed.
+// Slow, failing and rejected jobs do not hold up the other jobs of Java share consumers.
 func TestBadJobsBlockNothing(t *testing.T) {
 	cluster, admin := harness.StartCluster(t, t.ArtifactDir())
 	options := slices.Concat(harness.JVMOptions, []string{"-Dstall.seconds=30", "-Dbackoff.ms=100"})

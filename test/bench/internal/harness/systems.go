@@ -8,23 +8,17 @@ import (
 // These are the values of the flag -systems.
 const (
 	Multiraftd = "multiraftd"
-	Kafka      = "kafka"       // acknowledges records without fsync, which is Kafka's default
-	KafkaFsync = "kafka-fsync" // fsyncs every batch
+	Kafka      = "kafka" // acknowledges records without fsync, which is Kafka's default
 )
 
-// SystemConfig returns the configuration of Multiraftd, Kafka or KafkaFsync.
+// SystemConfig returns the configuration of Multiraftd or Kafka.
 func SystemConfig(system, binDir string) Config {
-	config := Config{
+	return Config{
 		Name:           system,
 		BinDir:         binDir,
 		UseApacheKafka: system != Multiraftd,
 		KafkaSettings:  []string{"min.insync.replicas=2"},
 	}
-
-	if system == KafkaFsync {
-		config.KafkaSettings = append(config.KafkaSettings, "log.flush.interval.messages=1")
-	}
-	return config
 }
 
 // MeasureOnNewCluster starts a cluster, calls measure, and closes the cluster.

@@ -16,31 +16,6 @@ func (t *Table) Add(name string, values ...string) {
 	}
 }
 
-// AddUpperLimitGoal appends a row for the goal that measured is at most limit. It does nothing if
-// measured is NaN.
-func (t *Table) AddUpperLimitGoal(name string, limit, measured float64) {
-	if !math.IsNaN(measured) {
-		t.Add(name, "at most "+FormatNumber(limit), FormatNumber(measured), YesOrNo(measured <= limit))
-	}
-}
-
-// AddRatioGoal appends a row for a goal on the ratio of the measured samples to the base samples.
-// The row shows the limit, the ratio, and whether the goal is met. It does nothing if either slice
-// is empty.
-func (t *Table) AddRatioGoal(name, limit string, measured, base []float64, meets func(ratio float64) bool) {
-	formatted := FormatRatio(measured, base)
-	if formatted == "" {
-		return
-	}
-
-	ratio, low, high := pairedSampleRatio(measured, base)
-	met := YesOrNo(meets(ratio))
-	if meets(low) != meets(high) {
-		met += ", but the confidence interval includes the limit"
-	}
-	t.Add(name, limit, formatted, met)
-}
-
 // Markdown returns the table below a title, or "" if it has no rows.
 func (t *Table) Markdown(title string, header ...string) string {
 	if len(*t) == 0 {

@@ -2,7 +2,6 @@ package harness
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"math"
 	"path/filepath"
@@ -60,36 +59,6 @@ func MeasureCPU(pids []int, f func() error) (time.Duration, error) {
 
 	after, err := ReadResourceUsage(pids)
 	return after.CPUTime - before.CPUTime, err
-}
-
-// ThreadCPUSeconds returns the total CPU time of the processes' threads that have the given name.
-func ThreadCPUSeconds(pids []int, name string) (seconds float64, err error) {
-	for _, pid := range pids {
-		threads, err := procfs.AllThreads(pid)
-		if err != nil {
-			return 0, err
-		}
-
-		found := false
-		for _, thread := range threads {
-			stat, err := thread.Stat()
-			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-				continue // The thread has exited.
-			} else if err != nil {
-				return 0, err
-			}
-
-			if stat.Comm == name {
-				seconds += stat.CPUTime()
-				found = true
-			}
-		}
-
-		if !found {
-			return 0, fmt.Errorf("process %d has no thread named %s", pid, name)
-		}
-	}
-	return seconds, nil
 }
 
 // DiskUse returns the disk space used by the largest of the directories, and by all of them

@@ -25,17 +25,13 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * Measures the share groups of a new three-broker cluster. Usage: ShareProbe SEEDS SCENARIO...
  *
  * <p>Each scenario creates a topic and a group with its own name, and prints lines of the form
- * "SCENARIO.FIGURE NUMBER". docs/internals/benchmark-methods.md describes the scenarios.
+ * "SCENARIO.FIGURE NUMBER".
  */
 public final class ShareProbe {
     /** How long a scenario waits for a record that may never be delivered. */
     private static final Duration STALL = Duration.ofSeconds(Long.getLong("stall.seconds", 5));
-    /** How long the broker needs to distribute partitions among new members. */
-    private static final long REBALANCE_MILLIS = 1000 * Long.getLong("rebalance.seconds", 0);
-    /** The value of share.retry.backoff.ms, or null for Kafka, which has no such config. */
+    /** The value of share.retry.backoff.ms. */
     private static final String BACKOFF_MILLIS = System.getProperty("backoff.ms");
-    /** The length of the warm-up of a speed scenario, and of its measurement. */
-    private static final int PHASE_SECONDS = 8;
 
     private static final Duration TIMEOUT = Duration.ofMinutes(1);
     private static final String VALUE = "x".repeat(100);
@@ -68,28 +64,13 @@ public final class ShareProbe {
     private void run() throws Exception {
         long start = nowMillis();
         switch (name) {
-            case "warmUp", "join" -> join();
             case "slowRecord" -> slowRecord();
             case "slowWorker" -> slowWorker();
             case "release" -> release();
             case "deadLetterMissing" -> deadLetterMissing();
-            case "drain" -> drain();
-            case "oneByOne" -> oneByOne();
             default -> throw new IllegalArgumentException("unknown scenario " + name);
         }
         report("totalSeconds", (nowMillis() - start) / 1000);
-    }
-
-    private void join() throws Exception {
-        createQueue(1, Map.of());
-        produce(0, 1);
-
-        long start = nowMillis();
-        try (var consumer = subscribe(Map.of())) {
-            var records = receive(consumer);
-            report("millis", nowMillis() - start);
-            commit(consumer, records, AcknowledgeType.ACCEPT);
-        }
     }
 
     private void slowRecord() throws Exception {
@@ -117,7 +98,6 @@ public final class ShareProbe {
                 workers.get(i).start();
             }
 
-            Thread.sleep(REBALANCE_MILLIS);
             for (int partition = 0; partition < 4; partition++) {
                 produce(partition, partition == 0 ? 99 : 100);
             }
@@ -153,7 +133,7 @@ public final class ShareProbe {
     }
 
     private void release() throws Exception {
-        createQueue(1, BACKOFF_MILLIS == null ? Map.of() : Map.of("share.retry.backoff.ms", BACKOFF_MILLIS));
+        createQueue(1, Map.of("share.retry.backoff.ms", BACKOFF_MILLIS));
         produce(0, 1);
 
         try (var consumer = subscribe(Map.of())) {
@@ -182,61 +162,6 @@ public final class ShareProbe {
             reader.assign(List.of(new TopicPartition(topic, 0)));
             report("letters", reader.poll(STALL.multipliedBy(2)).count());
         }
-    }
-
-    private void drain() throws Exception {
-        int backlog = 1_000_000;
-        createQueue(1, Map.of());
-        produce(0, backlog);
-
-        try (var consumer = subscribe(Map.of("share.acknowledgement.mode", "implicit"))) {
-            int warmUp = receive(consumer).count() + drainOnePhase(consumer, backlog / 2);
-
-            long start = nowMillis();
-            long measured = drainOnePhase(consumer, backlog - warmUp);
-            report("perSecond", 1000 * measured / (nowMillis() - start));
-        }
-    }
-
-    private static int drainOnePhase(KafkaShareConsumer<String, String> consumer, int goal) {
-        int received = 0;
-        long deadline = nowMillis() + 1000L * PHASE_SECONDS;
-        while (received < goal && nowMillis() < deadline) {
-            received += receive(consumer).count();
-        }
-        return received;
-    }
-
-    private void oneByOne() throws Exception {
-        createQueue(1, Map.of());
-        produce(0, 100_000);
-
-        try (var consumer = subscribe(ONE_RECORD)) {
-            commit(consumer, receive(consumer), AcknowledgeType.ACCEPT);
-            acceptOnePhase(consumer);
-
-            long bytesBefore = receivedBytes(consumer);
-            int accepted = acceptOnePhase(consumer);
-            report("perSecond", accepted / PHASE_SECONDS);
-            report("bytes", (receivedBytes(consumer) - bytesBefore) / accepted);
-        }
-    }
-
-    private static int acceptOnePhase(KafkaShareConsumer<String, String> consumer) {
-        int accepted = 0;
-        long deadline = nowMillis() + 1000L * PHASE_SECONDS;
-        while (nowMillis() < deadline) {
-            accepted += commit(consumer, receive(consumer), AcknowledgeType.ACCEPT);
-        }
-        return accepted;
-    }
-
-    private static long receivedBytes(KafkaShareConsumer<String, String> consumer) {
-        return consumer.metrics().values().stream()
-                .filter(metric -> metric.metricName().name().equals("incoming-byte-total"))
-                .filter(metric -> !metric.metricName().tags().containsKey("node-id"))
-                .mapToLong(metric -> ((Double) metric.metricValue()).longValue())
-                .findAny().orElseThrow();
     }
 
     /** Returns the number of deliveries once it has reached the goal or has stalled. */
