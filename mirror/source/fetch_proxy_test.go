@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/memnet"
 	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 )
 
@@ -58,7 +59,7 @@ func (p *fetchProxy) open(t *testing.T, other *mirrortest.Cluster) *kgo.Client {
 			return nil, err
 		}
 
-		client, server := net.Pipe()
+		client, server := memnet.Pipe()
 		connections.Go(func() { p.serve(server, node) })
 		return client, nil
 	}
@@ -73,16 +74,7 @@ func (p *fetchProxy) serve(client, node net.Conn) {
 	defer client.Close()
 	defer node.Close()
 
-	// A pipe has no buffer, so this queue takes the place of the socket's.
-	frames := make(chan []byte, 100)
-	go func() {
-		defer close(frames)
-		for frame := mirrortest.ReadKafkaFrame(client); frame != nil; frame = mirrortest.ReadKafkaFrame(client) {
-			frames <- frame
-		}
-	}()
-
-	for frame := range frames {
+	for frame := mirrortest.ReadKafkaFrame(client); frame != nil; frame = mirrortest.ReadKafkaFrame(client) {
 		response, muteFor := p.respond(node, frame)
 		if response == nil {
 			return

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/memnet"
 )
 
 func must(t testing.TB, err error) {
@@ -130,7 +131,7 @@ type mockBroker struct {
 
 func (m mockBroker) open(t *testing.T, config *Config) *kgo.Client {
 	config.Dial = func(context.Context, string) (net.Conn, error) {
-		client, server := net.Pipe()
+		client, server := memnet.Pipe()
 		go m.serve(t, server)
 		return client, nil
 	}

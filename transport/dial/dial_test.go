@@ -20,6 +20,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/memnet"
 )
 
 func must(t *testing.T, err error) {
@@ -196,7 +197,7 @@ func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 
 func TestNodeConnUsesHostAsTLSServerName(t *testing.T) {
 	asked := make(chan string, 1)
-	near, far := net.Pipe()
+	near, far := memnet.Pipe()
 	go func() {
 		_ = tls.Server(far, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			asked <- hello.ServerName

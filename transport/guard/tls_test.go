@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/memnet"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -230,7 +231,7 @@ func clientHello(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 
-	near, far := net.Pipe()
+	near, far := memnet.Pipe()
 	defer far.Close()
 
 	go func() { _ = tls.Client(near, c.client).Handshake() }() // returns when far is closed

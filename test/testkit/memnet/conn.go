@@ -15,6 +15,12 @@ type conn struct {
 	closed        atomic.Bool
 }
 
+// Pipe returns the two ends of a new connection. Use it instead of net.Pipe if both ends can write
+// at the same time, as in a TLS handshake that fails. net.Pipe has no buffer, so both would block.
+func Pipe() (client, server net.Conn) {
+	return newConnPair(netip.AddrPortFrom(loopback, firstPort), netip.AddrPortFrom(loopback, firstPort+1))
+}
+
 func newConnPair(clientAddr, serverAddr netip.AddrPort) (client, server *conn) {
 	requests := newPipe()
 	responses := newPipe()

@@ -77,6 +77,16 @@ func TestWriteBlocksWhileBufferIsFull(t *testing.T) {
 	})
 }
 
+func TestPipeBuffersBothDirections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := Pipe()
+		for _, end := range []net.Conn{client, server} {
+			_, err := end.Write([]byte("a"))
+			wantError(t, "Write() before the other end reads", err, nil)
+		}
+	})
+}
+
 func TestWriteToClosedPeerCausesReset(t *testing.T) {
 	client, server := newConnPair(netip.AddrPort{}, netip.AddrPort{})
 	wantError(t, "Close()", server.Close(), nil)
