@@ -2,7 +2,7 @@
 
 ##@ Long tests
 
-.PHONY: test-long test-race test-real-time hostile fuzz
+.PHONY: test-long test-repeat test-race test-real-time hostile fuzz
 
 # These packages start no goroutines (test/layers enforces that for raftcore), or only wait for
 # other programs. The race detector would find nothing there and triple the time.
@@ -40,6 +40,11 @@ test-long-node test-long-router test-long-cmd: test-long-%:
 
 test-long-rest:
 	$(LONG_RACE) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) $(NOT_IN_REST))")
+
+RUNS ?= 20
+LOOPS ?= 2
+test-repeat: ## repeat make test beside busy loops, and list each test that failed even once (1 hour; RUNS=20 LOOPS=2)
+	@exec test/tools/repeat bin/repeat $(RUNS) $(LOOPS) $(MAKE) --no-print-directory test
 
 # With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.

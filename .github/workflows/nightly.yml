@@ -50,6 +50,8 @@ jobs:
           name: ${{ matrix.job }}
           path: |
             **/testdata/fuzz
+            bin/repeat
+            bin/soak.csv
             bin/kafka/diff-results
             bin/survival/run/**/*.log
             /tmp/multiraftd-chaos-*/**/*.log

@@ -68,7 +68,7 @@ func listSuites(t *testing.T) (suites []string) {
 // The whole suite must run, so a short form or a selection of tests does not count.
 func TestEverySuiteIsInSomeTier(t *testing.T) {
 	fullForm := regexp.MustCompile(
-		`^([a-z0-9-]+ ?)+( (PART|SEED|FROM|SHARDS?)=\S+| SEEDS=\d{4,}| ARGS=-kafka-rounds=1)*$`)
+		`^([a-z0-9-]+ ?)+( (PART|SEED|FROM|RUNS|SHARDS?)=\S+| SEEDS=\d{4,}| ARGS=-kafka-rounds=1)*$`)
 
 	var targets []string
 	for _, j := range readJobs(t, "release", "nightly") {
@@ -89,6 +89,7 @@ func TestReleaseHasEveryKindOfSuite(t *testing.T) {
 	substitutes := map[string]string{
 		"test-long": "test-race", "test-real-time": "test-integration", "test-bench": "test-integration",
 		"test-mutations": "sim-selftest", "demo": "chaos", "test-burrow": "test-apps", "test-debezium": "test-apps",
+		"test-repeat": "test",
 	}
 
 	var targets []string
