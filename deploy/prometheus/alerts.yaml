@@ -142,8 +142,7 @@ groups:
           description: "See docs/errors.md for the meaning of each error reason and whether clients retry."
 
       - alert: MultiraftdConsumersBehind
-        # Nodes of earlier releases export only the second metric.
-        expr: max by (consumer_group, topic) ((multiraft_consumer_lag_with_open_transactions_seconds > 900 and deriv(multiraft_consumer_lag_with_open_transactions_seconds[10m]) > 0) or (multiraft_consumer_lag_seconds > 900 and deriv(multiraft_consumer_lag_seconds[10m]) > 0))
+        expr: max by (consumer_group, topic) (multiraft_consumer_lag_with_open_transactions_seconds > 900 and deriv(multiraft_consumer_lag_with_open_transactions_seconds[10m]) > 0)
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -139,9 +139,9 @@ tests:
   - name: ConsumersBehind fires for a stopped consumer group, but not for shrinking or small lag.
     interval: 1m
     input_series:
-      - {series: 'multiraft_consumer_lag_seconds{job="multiraftd", instance="node1:7090", consumer_group="billing", topic="orders"}', values: "0x10 0+60x60"}
-      - {series: 'multiraft_consumer_lag_seconds{job="multiraftd", instance="node2:7090", consumer_group="catches-up", topic="orders"}', values: "7200-60x70"}
-      - {series: 'multiraft_consumer_lag_seconds{job="multiraftd", instance="node2:7090", consumer_group="well", topic="orders"}', values: "0+1x70"}
+      - {series: 'multiraft_consumer_lag_with_open_transactions_seconds{job="multiraftd", instance="node1:7090", consumer_group="billing", topic="orders"}', values: "0x10 0+60x60"}
+      - {series: 'multiraft_consumer_lag_with_open_transactions_seconds{job="multiraftd", instance="node2:7090", consumer_group="catches-up", topic="orders"}', values: "7200-60x70"}
+      - {series: 'multiraft_consumer_lag_with_open_transactions_seconds{job="multiraftd", instance="node2:7090", consumer_group="well", topic="orders"}', values: "0+1x70"}
     alert_rule_test:
       - {eval_time: 30m, alertname: MultiraftdConsumersBehind, exp_alerts: []}
       - eval_time: 45m
