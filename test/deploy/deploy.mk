@@ -25,7 +25,7 @@ $(HELM):
 	fi
 
 # The scenarios mostly wait, so more of them run at a time than there are CPUs.
-test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v10/multiraftd bin/v10/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
+test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v11/multiraftd bin/v11/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
 	@[ "$$(id -u)" = 0 ] || { echo "test-kubernetes needs root, to run containers as other users" >&2; exit 1; }
 	@test/tools/need unshare=util-linux ip=iproute2
 	go -C test/tools/kubernetes test ./internal/...

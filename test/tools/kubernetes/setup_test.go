@@ -153,7 +153,7 @@ func testUpgradeKeepsTopicsAndUsers(t *testing.T, newImageFirst bool) {
 	checkTopic()
 	checkACLs()
 
-	// The setup Job runs once more, because it no longer adopts.
+	// The values of the reader replace the reused ones. Repeating that upgrade changes nothing.
 	checkPods := r.unchanged(listPodIDs)
 	r.Run(upgradeWithValues)
 	checkJobs := r.unchanged("kubectl get job -o jsonpath={.items[*].metadata.uid}")

@@ -25,7 +25,7 @@ const (
 	HostIP = network.HostIP
 
 	// previousRelease is the directory in bin/ with the previous release's binaries and chart.
-	previousRelease = "v10"
+	previousRelease = "v11"
 )
 
 // suite holds the parts that all scenarios share. Main sets it.

@@ -50,6 +50,22 @@ func TestUpgradeFromPreviousRelease(t *testing.T) {
 	load.Verify()
 }
 
+// The commands for releases before 0.6.0 keep every record. They do not depend on the release,
+// because no old pod is left when Helm starts. test/compat covers the data of the old releases.
+func TestUpgradeWithFullStop(t *testing.T) {
+	t.Parallel()
+	r := startReader(t, 3)
+	r.set("rollout: {shutdownWaitSeconds: 5}")
+	r.Run(helmUpgrade("$PREVIOUS_CHART", "previous") + " --values $SCRATCH/values.yaml")
+	r.Run(mrctl + "topic create kept")
+	r.Run("seq 100 | kubectl exec --stdin multiraftd-1 -- /mrctl produce kept")
+	checkRecords := r.unchanged(mrctl + "consume kept | sort -n")
+
+	r.follow("Upgrading with a full stop")
+	checkRolledOut(t, r.Cluster, "1")
+	checkRecords()
+}
+
 func clusterVersion(t *testing.T, output string) int {
 	t.Helper()
 

@@ -62,9 +62,6 @@ func TestManifestsMatchChart(t *testing.T) {
 		files[name] += separator + strings.TrimSpace(body) + "\n"
 	}
 
-	// "kubectl apply" keeps an existing ConfigMap for the pods that still read it.
-	delete(files, "old-config.yaml")
-
 	for name, want := range files {
 		path := filepath.Join(kubernetesDir, name)
 		if *update {

@@ -1,6 +1,6 @@
 {{/*
 "helm upgrade --reuse-values" does not apply the defaults of values.yaml. The templates must therefore
-work without any value that chart 0.1.0 lacked, which the form (.Values.a).b allows.
+work without any value that an earlier chart lacked, which the form (.Values.a).b allows.
 */}}
 
 {{/* The name of the StatefulSet. 45 characters leave room for the suffix of the CronJob. */}}

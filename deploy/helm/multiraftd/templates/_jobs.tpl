@@ -157,13 +157,3 @@ path of a password contains the name of its Secret, so that a new Secret sets th
 {{- toJson $file -}}
 {{- end -}}
 {{- end -}}
-
-{{/*
-Not empty in an upgrade from chart 0.1.0, which kept no record of the topics and users that it had
-created. Where lookup finds nothing, as in Argo CD, mrctl decides by the cluster version.
-*/}}
-{{- define "multiraftd.adopts" -}}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "multiraftd.name" .) -}}
-{{- if not (hasKey (.metadata.annotations | default dict) "multiraftd/chart") }}true{{ end -}}
-{{- end -}}
-{{- end -}}

@@ -48,9 +48,6 @@ spec:
             {{- if and $isUpgrade $file }}
             - --apply-file=/setup/setup.json
             - --apply-name=helm
-            {{- if include "multiraftd.adopts" $ }}
-            - --apply-adopt
-            {{- end }}
             {{- end }}
             {{- if not $isUpgrade }}
             - >-

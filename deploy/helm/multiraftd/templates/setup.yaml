@@ -3,7 +3,7 @@
   initContainers: {{- include "multiraftd.waitContainer" . | nindent 4 }}
   containers:
     - name: apply
-      args: [apply, /setup/setup.json, --name=helm, --prune, --wait=10m{{ if include "multiraftd.adopts" . }}, --adopt{{ end }}]
+      args: [apply, /setup/setup.json, --name=helm, --prune, --wait=10m]
       {{- include "multiraftd.mrctl" . | nindent 6 }}
         - {name: setup, mountPath: /setup, readOnly: true}
         {{- if .Values.auth.users }}
