@@ -3,7 +3,7 @@ package buildinfo
 import "runtime/debug"
 
 // release names the release that this source belongs to. tools/version reads this line.
-const release = "0.6.0"
+const release = "0.7.0"
 
 // develModuleVersion is the placeholder that Go embeds as the module version when a build
 // has no version control information.

@@ -22,7 +22,8 @@ func TestVersionSourcePrecedence(t *testing.T) {
 func TestChartAndManualNameRelease(t *testing.T) {
 	for path, want := range map[string]string{
 		"deploy/helm/multiraftd/Chart.yaml": `appVersion: "` + release + `"`,
-		"docs/upgrade.md":                   "| " + release + " |",
+		"docs/upgrade.md":                   "This manual describes " + release,
+		"CHANGELOG.md":                      "\n## " + release,
 	} {
 		if text, err := os.ReadFile("../../../" + path); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q (error: %v)", path, want, err)
