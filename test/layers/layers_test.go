@@ -10,9 +10,9 @@ const modulePath = "github.com/multiraftd/multiraftd"
 // allowedRootEntries lists the names allowed in the project's root directory.
 // docs/internals/design.md describes them.
 var allowedRootEntries = splitWords(
-	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .github .gitignore .git-blame-ignore-revs
-	bin dist proto actors router raftcore transport node client mirror registry cmd internal deploy docs test tools
-	examples`)
+	`go.mod go.sum Makefile README.md CHANGELOG.md LICENSE CONTRIBUTING.md .ci .git .github .gitignore
+	.git-blame-ignore-revs bin dist proto actors router raftcore transport node client mirror registry cmd internal
+	deploy docs test tools examples`)
 
 // bannedPackageNames lists package names that are forbidden because they do not describe a purpose.
 var bannedPackageNames = splitWords("util utils common base types helper helpers misc shared lib")
