@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -105,8 +104,7 @@ func (c *Config) withCredentials(ctx context.Context) context.Context {
 // isSettingUpAuthorization reports whether a new cluster has yet to enable authorization and create
 // its first user. Until then, no client can log in, and access settings cannot be changed.
 func (h *sharedNodeState) isSettingUpAuthorization() bool {
-	return h.cfg.Authorization && h.core.Version().Has(raftcore.FeatureAccessControl) &&
-		h.core.Table().Meta.Access().Revision() == 0
+	return h.cfg.Authorization && h.core.Table().Meta.Access().Revision() == 0
 }
 
 // startAccessControl starts two goroutines. One creates the first user of a new cluster, and the

@@ -145,6 +145,11 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 		}
 	}
 
+	if isTooOld(a) {
+		return &DataError{fmt.Sprintf("cannot bootstrap the cluster: %s; run this release on all nodes",
+			describeOldPeer(a))}
+	}
+
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
 		return &DataError{
@@ -234,15 +239,13 @@ func (f *bootstrapper) completeBootstrap(
 
 	// The new cluster starts with the highest cluster version (the version of the storage and
 	// replication formats) that all initial nodes support.
-	if version.Has(raftcore.FeatureStoredClusterVersion) {
-		if f.preventDowngrade != nil {
-			if err := f.preventDowngrade(version); err != nil {
-				return "", err
-			}
+	if f.preventDowngrade != nil {
+		if err := f.preventDowngrade(version); err != nil {
+			return "", err
 		}
-		next.Format = uint32(version)
 	}
 
+	next.Format = uint32(version)
 	return "", f.saveBootstrapState(b, next)
 }
 

@@ -22,8 +22,7 @@ import (
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
-// journal: append-only segment files of Raft log entries. Cluster versions before
-// raftcore.FeatureJournal do not use the journal.
+// journal: append-only segment files of Raft log entries.
 const (
 	storeDir   = "store"
 	journalDir = "journal"
@@ -46,12 +45,18 @@ func isCreatedByFileSystem(name string) bool {
 
 // openStore opens the store in a data directory that has passed checkDataDir. It returns a
 // *DataError or *StorageError on failure. It sets the directories, sizes and loggers of o.
+//
+// It first locks out the builds before raftcore.OldestRunningVersion, which cannot read what this
+// build writes.
 func openStore(cfg Config, b memoryBudget, o disk.PebbleOptions) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
 	if err := makeDurableDir(cfg.DataDir); err != nil {
 		return nil, &DataError{fmt.Sprintf("cannot create the data directory: %v%s", err, ownerHint(err))}
+	}
+	if err := raiseVersionFile(cfg.DataDir, raftcore.OldestRunningVersion); err != nil {
+		return nil, &DataError{fmt.Sprintf("cannot write the version file in the data directory: %v", err)}
 	}
 
 	// If the disk cannot be measured, the segments get their default size. The disk monitor logs
@@ -196,7 +201,7 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 		}
 
 		return store.Node{
-			Format: store.FormatVersion, StoreID: uuid.NewString(), NodeID: cfg.ID,
+			Format: uint32(raftcore.OldestRunningVersion), StoreID: uuid.NewString(), NodeID: cfg.ID,
 			State: raftv1.StoreState_STORE_STATE_EMPTY, Bootstrap: set,
 		}, nil
 	}

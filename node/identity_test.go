@@ -292,13 +292,13 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 func TestDataDirVersionIsNeverLowered(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range [][2]raftcore.Version{
-		{raftcore.Version6, raftcore.Version6},
-		{raftcore.Version7, raftcore.Version7},
-		{raftcore.Version6, raftcore.Version7},
+		{raftcore.Version11, raftcore.Version11},
+		{raftcore.Version12, raftcore.Version12},
+		{raftcore.Version11, raftcore.Version12},
 	} {
-		must(t, RaiseOffline(dir, step[0]))
+		must(t, raiseVersionFile(dir, step[0]))
 		if has, err := readVersionFile(dir); err != nil || has != step[1] {
-			t.Errorf("readVersionFile() after RaiseOffline(%d) = %d, %v, want %d", step[0], has, err, step[1])
+			t.Errorf("readVersionFile() after raiseVersionFile(%d) = %d, %v, want %d", step[0], has, err, step[1])
 		}
 	}
 }

@@ -114,6 +114,8 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 	switch {
 	case err == nil && probed.GetState() != raftv1.StoreState_STORE_STATE_FORMED:
 		return nil, errors.New("the node at this --join address is not a member of a cluster yet")
+	case err == nil && isTooOld(probed):
+		return nil, fmt.Errorf("%s: upgrade the cluster first", describeOldPeer(probed))
 	case err == nil && probed.GetClientAddr() != "":
 		addr = probed.GetClientAddr()
 	case err != nil && status.Code(err) != codes.Unimplemented && !j.usesTLS:

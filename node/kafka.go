@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka"
@@ -77,29 +76,9 @@ func (h *sharedNodeState) KafkaAddrs() []string {
 	return slices.Clone(h.cfg.AdvertiseKafka)
 }
 
-// areKafkaAddrsRegistered reports whether rec, the node's record in the cluster metadata, has the
-// node's current Kafka addresses. If the cluster version is too old for Kafka listeners, there is
-// nothing to register, and the result is true.
-func (r *registration) areKafkaAddrsRegistered(rec *metav1.Node) bool {
-	return !r.core.Version().Has(raftcore.FeatureKafkaListener) ||
-		slices.Equal(rec.GetKafkaAddrs(), r.KafkaAddrs())
-}
-
-// kafkaAddrsToRegister returns the Kafka addresses to register in the metadata.
-func (r *registration) kafkaAddrsToRegister() []string {
-	if !r.core.Version().Has(raftcore.FeatureKafkaListener) {
-		return nil
-	}
-	return r.KafkaAddrs()
-}
-
 // kafkaListenersToRegister returns the name of each Kafka listener, and whether it requires
 // authentication.
 func (r *registration) kafkaListenersToRegister() (names []string, requiresAuth []bool) {
-	if !r.core.Version().Has(raftcore.FeatureListenerNames) {
-		return nil, nil
-	}
-
 	for _, l := range r.cfg.KafkaListeners {
 		names = append(names, l.Name)
 		requiresAuth = append(requiresAuth, len(l.SASL) > 0 || l.clientAuth() == clientAuthRequired)
@@ -111,10 +90,9 @@ func (r *registration) kafkaListenersToRegister() (names []string, requiresAuth 
 // yet. Readiness waits for them, because Kafka clients may connect as soon as the node is ready.
 var errKafkaNotListening = errors.New("the Kafka listeners are not open yet")
 
-// isKafkaReady reports whether the node has opened all Kafka listeners that it should. It should
-// open none if none are configured, or if the cluster version is too old to support them.
+// isKafkaReady reports whether the node has opened all of its Kafka listeners.
 func (r *registration) isKafkaReady() bool {
-	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaListening.Load()
+	return len(r.cfg.KafkaAddrs) == 0 || r.kafkaListening.Load()
 }
 
 // serveKafka waits until the node's Kafka addresses are registered in the cluster metadata, and
@@ -148,23 +126,9 @@ func (n *Node) failOnKafkaError(ctx context.Context, err error) {
 // awaitKafkaRegistration waits until the node's Kafka addresses are registered, and Config.Prepare
 // has returned. It returns false if ctx is done first.
 func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
-	warned := false
 	return awaitStartupStep(ctx, func() bool {
-		v := n.core.Version()
 		meta := n.core.Table().Meta
-		if v.Has(raftcore.FeatureKafkaListener) && n.isRegistered(meta) {
-			return n.startup.isPrepared.Load()
-		}
-
-		known, behind := meta.KnownByAll()
-		if !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
-			warned = true
-			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's "+
-				"metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
-				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known,
-				"earlier_builds", behind)
-		}
-		return false
+		return meta.Version() >= raftcore.OldestRunningVersion && n.isRegistered(meta) && n.startup.isPrepared.Load()
 	})
 }
 

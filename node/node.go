@@ -155,8 +155,8 @@ func newNode() *Node {
 //
 //   - [*UsageError] if cfg is invalid.
 //   - [*DataError] if the data directory cannot be used: for example, it is locked, belongs to
-//     another node or cluster, was written by a newer build, or is empty although the cluster in
-//     cfg.Bootstrap already exists.
+//     another node or cluster, was written by a newer build, needs an upgrade while a node before
+//     release 0.6.0 is running, or is empty although the cluster in cfg.Bootstrap already exists.
 //   - [*StorageError] if the store cannot be opened or written, or is corrupt.
 //   - Another error, such as an address that is already in use.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -262,12 +262,16 @@ func (c *Config) listenWithRetry(ctx context.Context, addr string) (net.Listener
 	}
 }
 
-func (n *Node) openStore(context.Context) (err error) {
+func (n *Node) openStore(ctx context.Context) (err error) {
 	if n.cfg.KV == nil {
 		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkNotExcludedByRecovery(n.cfg.DataDir)); err != nil {
 			return err
 		}
+
 		defer n.logWhileStoreOpens()()
+		if err := n.checkNoOldPeerRuns(ctx); err != nil {
+			return err
+		}
 	}
 
 	n.startDiskMonitor()
@@ -278,13 +282,17 @@ func (n *Node) openStore(context.Context) (err error) {
 		return err
 	}
 
-	n.advertisedIdentity, err = loadIdentity(n.kv, n.cfg)
+	self, err := loadIdentity(n.kv, n.cfg)
 	if err != nil {
 		return err
 	}
 
-	markRecoveryStarted(n.cfg, n.advertisedIdentity)
-	return checkMetadataIntact(n.kv, n.advertisedIdentity.NodeID)
+	n.setIdentity(self)
+	markRecoveryStarted(n.cfg, self)
+	if err := checkMetadataIntact(n.kv, self.NodeID); err != nil {
+		return err
+	}
+	return n.raiseStoreFormat()
 }
 
 // storeOpeningLogInterval is the time between progress messages while the store opens.
@@ -477,6 +485,7 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	}
 
 	n.setIdentity(n.self)
+	n.writeLastStartInfo()
 	n.cfg.Logger.Info("starting as a cluster member",
 		"node", n.self.NodeID, "cluster", n.self.Cluster, "start", n.self.Start)
 	if err := n.startTracing(ctx); err != nil {

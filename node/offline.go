@@ -22,7 +22,7 @@ import (
 )
 
 // OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
-// the store. With change=false, nothing on disk is modified: writes are accepted, but discarded
+// the store, which locks out the builds before raftcore.OldestRunningVersion. With change=false, nothing on disk is modified: writes are accepted, but discarded
 // when the store is closed. OpenOffline returns the same error types as [Start].
 func OpenOffline(dir string, change bool) (store.KV, error) { return openOffline(dir, change, false) }
 
@@ -62,17 +62,6 @@ func openOffline(dir string, change, acceptLostTail bool) (store.KV, error) {
 
 // warnOffline uses the default logger, because the commands for a stopped node have no other.
 func warnOffline(warning string) { slog.Warn(warning) }
-
-// RaiseOffline marks a data directory as using cluster version v. Builds that do not support that
-// version then refuse to open the directory. Call RaiseOffline before storing any data of that
-// version. A directory that is already marked with a later version keeps that version.
-func RaiseOffline(dir string, v raftcore.Version) error {
-	has, err := readVersionFile(dir)
-	if err != nil {
-		return err
-	}
-	return writeVersionFile(dir, max(has, v))
-}
 
 // CopyOffline backs up a node's data before a disaster recovery. It copies the data to the
 // subdirectory "before-recovery-NAME" of the data directory, and returns the path of the copy.
@@ -192,10 +181,9 @@ type lastStartInfo struct {
 }
 
 // writeLastStartInfo saves the settings that the node was started with, for "multiraftd recover".
-// It does nothing if cluster version v is too old for that file. A failure is only logged, because
-// the node can run without the file.
-func (r *registration) writeLastStartInfo(v raftcore.Version) {
-	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureSavedStartupSettings) {
+// A failure is only logged, because the node can run without the file.
+func (r *registration) writeLastStartInfo() {
+	if r.cfg.KV != nil || r.cfg.StartSettings == "" {
 		return
 	}
 

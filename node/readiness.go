@@ -94,6 +94,11 @@ func (r *registration) metadataNotReadyReason() error {
 	if !r.isRegistered(t.Meta) {
 		return r.staleMetadataError("this node is not registered in the cluster metadata yet")
 	}
+	if v := t.Meta.Version(); v < raftcore.OldestRunningVersion {
+		return fmt.Errorf("the cluster metadata has version %d, and this release needs version %d. "+
+			"If other nodes still run %s, run mrctl cluster finalize",
+			v, raftcore.OldestRunningVersion, oldestRunningRelease)
+	}
 
 	for _, g := range t.Groups() {
 		if h, _ := t.Hosted(g); h.Board.Load() == nil {
@@ -158,10 +163,7 @@ func (n *Node) finishStartup(ctx context.Context) {
 
 	deadline := time.Now().Add(coordinatorWaitElectionTimeouts * n.cfg.ElectionTimeout)
 	// The coordinators also need the clock readings of a majority.
-	canServe := func() bool {
-		return n.allCoordinatorsHaveLeaders() && n.core.Time().Known &&
-			n.areVersionedFieldsRegistered(n.core.Table().Meta)
-	}
+	canServe := func() bool { return n.allCoordinatorsHaveLeaders() && n.core.Time().Known }
 	if !await(func() bool { return canServe() || time.Now().After(deadline) }) {
 		return
 	}
@@ -177,10 +179,7 @@ func (n *Node) finishStartup(ctx context.Context) {
 	}
 }
 
-// hasCoordinators reports whether the coordinators exist, or the cluster version has none.
-func (r *registration) hasCoordinators() bool {
-	return !r.core.Version().Has(raftcore.FeatureGroupCoordinators) || r.core.Table().Meta.Coordinators() != nil
-}
+func (r *registration) hasCoordinators() bool { return r.core.Table().Meta.Coordinators() != nil }
 
 // allCoordinatorsHaveLeaders reports whether every coordinator has a leader. A replica on this node
 // must also have applied an entry of that leader's term, because it serves no request before that.

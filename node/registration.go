@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/proto/lineage"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -88,7 +89,7 @@ func (r *registration) registrationLoop(ctx context.Context, timerOrigin time.Ti
 		}
 
 		leaderless := time.Since(leaderSeenAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout
-		if leaderless || !r.isRegistered(seen) || !r.areVersionedFieldsRegistered(seen) {
+		if leaderless || !r.isRegistered(seen) {
 			r.registerSelf(ctx)
 		} else if !ready && r.notReadyReason() == nil {
 			ready = true
@@ -150,27 +151,26 @@ func (r *registration) logReplicaCatchUpStage(stage string, g raftcore.GroupID) 
 	r.cfg.Logger.Info(stage, "node", r.self.NodeID, "group", g)
 }
 
+// isRegistered reports whether the cluster metadata describes this start of the node.
 func (r *registration) isRegistered(m *metadata.State) bool {
 	rec, ok := m.Node(r.self.NodeID)
-	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start &&
+	isIdentified := ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start &&
 		bytes.Equal(rec.GetBootId(), r.self.BootID) &&
 		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer &&
 		rec.GetRack() == r.cfg.Rack &&
-		rec.GetRules() == uint32(raftcore.LatestSupportedVersion) && r.areKafkaAddrsRegistered(rec)
+		rec.GetRules() == uint32(raftcore.LatestSupportedVersion)
+
+	// Until the cluster version is raised, a leader may drop the other fields.
+	return isIdentified && (m.Version() < raftcore.OldestRunningVersion || r.areCapabilitiesRegistered(rec))
 }
 
-// areVersionedFieldsRegistered is no lasting condition for readiness, which all nodes would otherwise
-// lose at once when an upgrade is finalized.
-func (r *registration) areVersionedFieldsRegistered(m *metadata.State) bool {
-	rec, _ := m.Node(r.self.NodeID)                  // an unknown node is nil and has no limit
+// areCapabilitiesRegistered reports whether rec has the node's limits, storage and Kafka listeners.
+func (r *registration) areCapabilitiesRegistered(rec *metav1.Node) bool {
 	listenerNames, _ := r.kafkaListenersToRegister() // both lists are registered together
-	if r.core.Version().Has(raftcore.FeatureMemoryLimits) && int64(rec.GetMemoryBytes()) != r.cfg.MemoryBytes {
-		return false
-	}
-	return !r.core.Version().Has(raftcore.FeatureLargeBatches) ||
+	return int64(rec.GetMemoryBytes()) == r.cfg.MemoryBytes &&
 		int(rec.GetBatchBytesMax()) == largeBatchBytesFor(r.cfg.MemoryBytes) &&
-			rec.GetRemoteStorage() == r.cfg.remoteLocation() &&
-			slices.Equal(rec.GetKafkaListenerNames(), listenerNames)
+		rec.GetRemoteStorage() == r.cfg.remoteLocation() &&
+		slices.Equal(rec.GetKafkaAddrs(), r.KafkaAddrs()) && slices.Equal(rec.GetKafkaListenerNames(), listenerNames)
 }
 
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
@@ -180,8 +180,6 @@ func (r *registration) areVersionedFieldsRegistered(m *metadata.State) bool {
 // learn which node leads the metadata Raft group. In that case registerSelf asks a peer for its
 // client address, and sends the registration there.
 func (r *registration) registerSelf(ctx context.Context) {
-	// Read the names before the addresses. The cluster version can rise in between, and names without
-	// addresses would be rejected.
 	listenerNames, requiresAuth := r.kafkaListenersToRegister()
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId:         uint64(r.self.NodeID),
@@ -193,7 +191,7 @@ func (r *registration) registerSelf(ctx context.Context) {
 		BootId:         r.self.BootID,
 		EarlierBootIds: r.self.EarlierBootIDs,
 		Rules:          uint32(raftcore.LatestSupportedVersion),
-		KafkaAddrs:     r.kafkaAddrsToRegister(),
+		KafkaAddrs:     r.KafkaAddrs(),
 		BatchBytesMax:  uint32(largeBatchBytesFor(r.cfg.MemoryBytes)),
 		RemoteStorage:  r.cfg.remoteLocation(),
 		MemoryBytes:    uint64(r.cfg.MemoryBytes),

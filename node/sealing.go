@@ -36,10 +36,10 @@ func (n *Node) sealingOptions() *disk.SealingOptions {
 	}
 }
 
-// sealingStatus returns nil if the node does not seal yet.
+// sealingStatus returns nil for an in-memory store.
 func (n *Node) sealingStatus() *multiraftv1.SealingStatus {
 	kv, ok := n.kv.(disk.SealingReporter)
-	if !ok || !n.core.Version().Has(raftcore.FeatureSealedFiles) {
+	if !ok {
 		return nil
 	}
 

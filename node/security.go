@@ -7,7 +7,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
-	"github.com/multiraftd/multiraftd/raftcore"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -107,7 +106,7 @@ func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 			return
 		}
 
-		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.isRegistered(s.core.Table().Meta) {
+		if s.registration.isRegistered(s.core.Table().Meta) {
 			if err := s.tryBootstrapAuthorization(ctx); err != nil && !api.IsRetriable(err) {
 				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}

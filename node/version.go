@@ -37,7 +37,6 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 		}
 	}
 
-	r.writeLastStartInfo(v)
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): "+
 		"releases that do not support the new version cannot open this data directory", "version", v)
@@ -49,17 +48,20 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 // after a restart.
 func (r *registration) enforceStoredClusterVersion() error {
 	v := r.advertisedIdentity.Version()
-	if !v.Has(raftcore.FeatureStoredClusterVersion) {
-		return nil
-	}
-
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	if r.cfg.KV != nil {
 		return nil
 	}
 
-	r.writeLastStartInfo(v)
 	return writeVersionFile(r.cfg.DataDir, v)
+}
+
+// raiseVersionFile records cluster version v in the data directory, unless that has a later one.
+func raiseVersionFile(dir string, v raftcore.Version) error {
+	if has, err := readVersionFile(dir); err != nil || has >= v {
+		return err
+	}
+	return writeVersionFile(dir, v)
 }
 
 // writeVersionFile writes and fsyncs clusterVersionFileName.

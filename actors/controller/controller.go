@@ -181,8 +181,10 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 		c.pendingProposalCount = 0
 	}
 
-	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 ||
-		c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks ||
+	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 || c.recordStoredClusterVersion(ctx) {
+		return
+	}
+	if c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks ||
 		c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}

@@ -3,6 +3,9 @@ package controller
 import (
 	"time"
 
+	"github.com/asynkron/protoactor-go/actor"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -23,6 +26,18 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
 		p.clusterVersionToFinalize = known
 	}
+}
+
+// recordStoredClusterVersion proposes the cluster version that this node has raised its data directory
+// to, and reports whether it has. It does not wait for the warm-up, because no node is ready before.
+func (c *controller) recordStoredClusterVersion(ctx actor.Context) bool {
+	view := c.latestClusterTick
+	if view.ClusterMetadata.Version() >= min(view.StoredClusterVersion, raftcore.OldestRunningVersion) {
+		return false
+	}
+
+	c.proposeCommands(ctx, []*metav1.Command{metadata.NewRaiseVersionCommand(view.StoredClusterVersion, c.cfg.Cluster)})
+	return true
 }
 
 // planStoredClusterVersion records this node's stored cluster version in the cluster metadata, if

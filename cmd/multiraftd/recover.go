@@ -187,10 +187,6 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one
 // atomic batch.
 func (r *disasterRecovery) applyRecoveryPlan() (err error) {
-	if err := node.RaiseOffline(r.dataDir, r.recoveryPlan.FirstStartVersion()); err != nil {
-		return err
-	}
-
 	kv, _, err := node.OpenForRecovery(r.dataDir, true)
 	if err != nil {
 		return err

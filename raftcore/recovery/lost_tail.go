@@ -50,11 +50,3 @@ func (p *Plan) RecoversDeletedTopics() bool {
 	return slices.ContainsFunc(p.GroupRecoveries, func(g GroupRecovery) bool { return g.IsDeleted })
 }
 
-// FirstStartVersion returns the cluster version that a build must support to start a recovered node for the first
-// time. The cluster's own version does not have to be as high.
-func (p *Plan) FirstStartVersion() raftcore.Version {
-	if p.RecoversDeletedTopics() {
-		return raftcore.FeatureDeletedTopicRecovery.Version()
-	}
-	return raftcore.FeatureMinorityRecovery.Version()
-}

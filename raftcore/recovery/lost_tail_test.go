@@ -66,9 +66,6 @@ func TestLostTailRecoversDeletedTopics(t *testing.T) {
 	if got := p.newRecoverCommand().GetRecover().GetDeletedGroups(); len(got) != 1 || got[0].GetCut().GetEnd() != 5 {
 		t.Errorf("recovered deleted partitions = %v, want one that ends at offset 5", got)
 	}
-	if got, usual := p.FirstStartVersion(), withoutDeleted.FirstStartVersion(); got != 10 || usual != 6 {
-		t.Errorf("FirstStartVersion() = %d, and %d without deleted topics, want 10 and 6", got, usual)
-	}
 	if got := p.ConsumerOffsetResets; len(got) != 1 || got[0].NewOffset != 5 {
 		t.Errorf("offset resets = %+v, want one to offset 5", got)
 	}

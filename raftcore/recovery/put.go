@@ -60,9 +60,9 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 	p.skipForgottenStarts(&self)
 	self.Recovery = uint64(p.RecoveryNumber)
 	self.Contacts = peers
-	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))
+	self.Format = uint32(max(self.Version(), raftcore.OldestRunningVersion))
 	store.PutNodeRecord(b, self)
-	b.Require(raftcore.FeatureMinorityRecovery.Version())
+	b.Require(raftcore.OldestRunningVersion)
 	return nil
 }
 
@@ -108,7 +108,7 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 
 	entry := raftcore.Entry{
 		Time:    nowMillis,
-		Version: max(raftcore.FeatureMinorityRecovery.Version(), log.AppliedState().ClusterVersion),
+		Version: max(raftcore.OldestRunningVersion, log.AppliedState().ClusterVersion),
 	}
 
 	if g.Group == raftcore.MetadataGroup {
@@ -130,7 +130,7 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 }
 
 func (p *Plan) metadataCommands() []*metav1.Command {
-	all := []*metav1.Command{metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(), p.ClusterID)}
+	all := []*metav1.Command{metadata.NewRaiseVersionCommand(raftcore.OldestRunningVersion, p.ClusterID)}
 	for range p.undoneCount {
 		// Each Recover command skips one range of IDs.
 		skipIDs := &metav1.Recover{Recovery: uint64(p.RecoveryNumber), Voter: uint64(p.SoleMetadataVoter)}

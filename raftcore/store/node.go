@@ -234,19 +234,6 @@ func LoadFormatVersion(v View) (uint32, error) {
 	return decodeFormatVersion(value)
 }
 
-// FormatVersionSetBy returns the highest format version that b stores, or 0.
-func FormatVersionSetBy(b *Batch) (highest raftcore.Version) {
-	for _, op := range b.Ops() {
-		if op.Kind != Set || !bytes.Equal(op.Key, layout.NodeRecordKey(layout.KeyKindFormat)) {
-			continue
-		}
-		if format, err := decodeFormatVersion(op.Value); err == nil {
-			highest = max(highest, raftcore.Version(format))
-		}
-	}
-	return highest
-}
-
 func decodeFormatVersion(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
 		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeignDirectory)

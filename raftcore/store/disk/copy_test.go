@@ -40,7 +40,7 @@ func newStoreDirectory(t *testing.T) (storeDirectory, store.KV) {
 	d := storeDirectory(t.TempDir())
 	kv := d.open(t)
 	b := new(store.Batch)
-	store.PutFormatVersion(b, raftcore.Version(uint32(firstVersionWithJournal)))
+	store.PutFormatVersion(b, raftcore.FeatureJournal.Version())
 	must(t, kv.Commit(b, true))
 	storetest.CommitKeyValues(t, kv, true, "a", "1")
 	return d, kv

@@ -15,8 +15,7 @@
 //
 // # Compatibility
 //
-// While the cluster version does not allow the journal, the store uses only Pebble and its WAL, so
-// that older builds can open it. Open migrates it later (migrate.go). Values that are
+// A store of an early release uses only Pebble and its WAL. Open adds the journal. Values that are
 // already in Pebble stay there until they are deleted or sealed.
 //
 // A Pebble directory written by another program is rejected, unmodified, because its comparer has a

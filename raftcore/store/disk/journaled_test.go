@@ -25,97 +25,15 @@ func openDiskKV(t rapid.TB, fs vfs.FS) store.KV {
 	return kv
 }
 
-// enableJournal raises the store's format to the version that allows a journal.
-func enableJournal(t rapid.TB, kv store.KV) {
-	t.Helper()
-	b := new(store.Batch)
-	b.Require(firstVersionWithJournal)
-	store.PutFormatVersion(b, firstVersionWithJournal)
-	must(t, kv.Commit(b, true))
-}
-
-func hasJournal(kv store.KV) bool {
-	m, moving := kv.(*journalMigratingKV)
-	return !moving || m.migratedToJournal.Load()
-}
-
-func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
-	for _, read := range []bool{false, true} {
-		fs := vfs.NewCrashableMem()
-		kv := openDiskKV(t, fs)
-		large := strings.Repeat("before", 1000)
-		storetest.CommitKeyValues(t, kv, true, "a", large, "b", "small")
-		if hasJournal(kv) {
-			t.Fatal("the store has a journal before its format version allows one, want none")
-		}
-
-		v := storetest.ViewOf(t, kv)
-		if !read {
-			must(t, v.Close())
-		}
-
-		enableJournal(t, kv)
-		if hasJournal(kv) == read {
-			t.Fatalf("reader open: %v, journal in use: %v; want them to differ", read, hasJournal(kv))
-		}
-		if read {
-			storetest.WantDump(t, storetest.DumpRange(t, v, "a", "z", false), "a="+large, "b=small")
-			must(t, v.Close())
-		}
-
-		storetest.CommitKeyValues(t, kv, true, "c", strings.Repeat("after", 1000))
-		if !hasJournal(kv) {
-			t.Fatal("the store has no journal after the last view closed, want it migrated")
-		}
-
-		want := []string{"a=" + large, "b=small", "c=" + strings.Repeat("after", 1000)}
-		storetest.WantDump(t, storetest.DumpAll(t, kv), want...)
-		after := fs.CrashClone(vfs.CrashCloneCfg{})
-		must(t, kv.Close())
-
-		for _, fs := range []vfs.FS{fs, after} {
-			kv = openDiskKV(t, fs)
-			if !hasJournal(kv) {
-				t.Fatal("the migrated store has no journal after reopening, want one")
-			}
-			storetest.WantDump(t, storetest.DumpAll(t, kv), want...)
-			must(t, kv.Close())
-		}
-	}
-}
-
-func TestLargeStoreMigratesOnlyOnReopen(t *testing.T) {
-	fs := vfs.NewCrashableMem()
-	kv := openDiskKV(t, fs)
-	storetest.CommitKeyValues(t, kv, true, "a", strings.Repeat("x", onlineMigrationBytesMax))
-	enableJournal(t, kv)
-	if hasJournal(kv) {
-		t.Fatal("a large store migrated to the journal while open, want migration only on reopening")
-	}
-
-	after := fs.CrashClone(vfs.CrashCloneCfg{})
-	must(t, kv.Close())
-	kv = openDiskKV(t, after)
-	if !hasJournal(kv) {
-		t.Fatal("a large store has no journal after reopening, want it migrated")
-	}
-
-	v := storetest.ViewOf(t, kv)
-	if value, err := v.Get([]byte("a")); err != nil || len(value) != onlineMigrationBytesMax {
-		t.Fatalf("Get() after the migration = %d bytes, %v, want %d bytes", len(value), err, onlineMigrationBytesMax)
-	}
-
-	must(t, v.Close())
-	must(t, kv.Close())
-}
-
-// The store must lose no data if it crashes while it migrates to the journal. The test crashes it
+// The store must lose no data if it crashes while Open adds the journal. The test crashes it
 // before a randomly chosen file system operation.
-func TestMigrateSurvivesCrash(t *testing.T) {
+func TestOpenAddsJournalAcrossCrash(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		fs := vfs.NewCrashableMem()
-		kv := openDiskKV(t, fs)
+		kv, err := OpenPebble(PebbleOptions{Dir: "data/store", FS: fs})
+		must(t, err)
+
 		var want []string
 
 		for i := range 20 {
@@ -138,8 +56,9 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 			}
 		}}
 
-		kv.(*journalMigratingKV).opts.FS = slow
-		enableJournal(t, kv)
+		must(t, kv.Close())
+		kv = openDiskKV(t, slow)
+		storetest.WantDump(t, storetest.DumpAll(t, kv), want...)
 		must(t, kv.Close())
 		close(crashes)
 
@@ -187,10 +106,9 @@ func (h hookedFS) MkdirAll(dir string, perm os.FileMode) error {
 func TestIndexFlushSyncsJournalFirst(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := openDiskKV(t, fs)
-	enableJournal(t, c)
 	storetest.CommitKeyValues(t, c, true, "a", "1")
 	storetest.CommitKeyValues(t, c, false, "b", strings.Repeat("x", 5000))
-	must(t, c.(*journalMigratingKV).activeKV.(*journaledPebble).index.Flush())
+	must(t, c.(*journaledPebble).index.Flush())
 
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, c.Close())
@@ -202,7 +120,6 @@ func TestIndexFlushSyncsJournalFirst(t *testing.T) {
 func TestOpenRejectsCorruptFrameHeader(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := openDiskKV(t, fs)
-	enableJournal(t, c)
 	for i := range 10 {
 		storetest.CommitKeyValues(t, c, true, fmt.Sprintf("damage-me-%d", i), "1")
 	}

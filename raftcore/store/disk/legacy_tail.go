@@ -72,15 +72,20 @@ func (p previousOpening) checkEndedJournal(o PebbleOptions, k *engine.JournaledK
 	}
 }
 
+// smallStoreBytesMax is the size below which an earlier release added the journal without a restart.
+const smallStoreBytesMax = 32 << 20
+
 // checkAbsentJournal applies to a store without segments. If it is small, it should have added its
 // journal as soon as its format allowed one.
 func (p previousOpening) checkAbsentJournal(o PebbleOptions, k *pebbleKV) error {
 	format, err := k.readFormatVersion()
-	if err != nil || raftcore.Version(format) < firstVersionWithJournal {
+	if err != nil || !raftcore.Version(format).Has(raftcore.FeatureJournal) {
 		return err
 	}
 
-	if _, err := o.FS.Stat(o.JournalDir); err == nil || k.sstableAndBlobBytes() < onlineMigrationBytesMax {
+	m := k.db.Metrics()
+	isSmall := m.Table.Local.LiveSize+m.BlobFiles.Local.LiveSize < smallStoreBytesMax
+	if _, err := o.FS.Stat(o.JournalDir); err == nil || isSmall {
 		p.warnOfMissingSegment(o, 1)
 	}
 	return nil
