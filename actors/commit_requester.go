@@ -27,7 +27,7 @@ func (c *commitRequester) requestIfNeeded(st raftcore.Status) {
 	}
 
 	hasReaders := c.cfg.Board.watches.takeHadReaders() || len(c.readWaiters.waitingReads) > 0
-	if !hasReaders || !c.cfg.Gate.Version().Has(raftcore.FeatureCommitUpdatesOnRequest) {
+	if !hasReaders {
 		return
 	}
 

@@ -163,7 +163,7 @@ type ReplicaConfig struct {
 	// assumed to be 0.
 	Backlog *Backlog
 	// Gate holds the highest cluster version that the replica may use in proposals. If Gate is nil,
-	// the replica uses the lowest version, Version2.
+	// the replica uses raftcore.OldestRunningVersion.
 	Gate *Gate
 
 	ElectionTicks int // election timeout; default 10

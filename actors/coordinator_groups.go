@@ -232,7 +232,6 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 		return
 	}
 	if t := c.timeFromVoterClocks(); t.Agreed && c.cfg.TopicDeleted != nil {
-		c.activeCoordinator.ExpiresUnreadTopics = c.cfg.Gate.Version().Has(raftcore.FeatureIdleExpiry)
 		hasMore := c.activeCoordinator.ExpireOffsets(t.Millis, retention, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
 		c.expiryChecks.isDone = !hasMore && retention != math.MaxInt64
 	}

@@ -50,8 +50,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read
 	// from the leader. A large entry may not fit the entry cache, and is then read back to be applied.
-	if d.leaderTerm == 0 && !slices.ContainsFunc(m.GetEntries(), isLargeEntry) &&
-		d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
+	if d.leaderTerm == 0 && !slices.ContainsFunc(m.GetEntries(), isLargeEntry) {
 		w.Batch.MarkCold()
 	}
 

@@ -143,27 +143,23 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		version raftcore.Version
-		append  func(*fixture)
-		cold    bool
+		append func(*fixture)
+		cold   bool
 	}{
-		"a follower":         {raftcore.Version7, follow, true},
-		"a large entry":      {raftcore.Version10, followLarge, false},
-		"ordinary entries":   {raftcore.Version10, catchUp, true},
-		"a leader":           {raftcore.Version7, lead, false},
-		"before the version": {raftcore.Version6, follow, false},
+		"a follower":       {follow, true},
+		"a large entry":    {followLarge, false},
+		"ordinary entries": {catchUp, true},
+		"a leader":         {lead, false},
 	} {
 		kv := &coldFlagRecordingKV{valueSuffix: payload}
-		gate := NewVersionGate(c.version, nil)
 		r := newFixtureWith(t, func(mem store.KV) store.KV {
 			kv.KV = mem
 			return kv
-		}, func(cfg *ReplicaConfig) { cfg.Gate, cfg.PayloadBytesMax = gate, raftcore.LargeEntryBytesMax })
+		}, func(cfg *ReplicaConfig) { cfg.PayloadBytesMax = raftcore.LargeEntryBytesMax })
 		c.append(r)
 		r.runUntilIdle()
-		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold || gate.Version() != c.version {
-			t.Errorf("%s: entry written with cold flags %v at cluster version %d, want [%v] at %d",
-				name, kv.coldFlags, gate.Version(), c.cold, c.version)
+		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold {
+			t.Errorf("%s: entry written with cold flags %v, want [%v]", name, kv.coldFlags, c.cold)
 		}
 	}
 }

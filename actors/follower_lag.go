@@ -201,8 +201,7 @@ func (t *followerLagTracker) announceNewTerm() {
 }
 
 func (t *followerLagTracker) sendLagNotice(to raftcore.ReplicaID, m FollowerLagNotice) {
-	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup &&
-		t.cfg.Gate.Version().Has(raftcore.FeatureFollowerFetch) {
+	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup {
 		t.cfg.Sender.SendControl(t.nodeOf(to), &raftv1.Control{
 			Kind:      raftv1.Control_KIND_BEHIND,
 			GroupId:   uint64(t.cfg.Group),

@@ -9,14 +9,10 @@ import (
 
 const lagDetectionTicksMax = 4 * ElectionTicksDefault
 
-// newGroupWithInSyncFollowers returns a Raft group whose followers are in sync, at a cluster
-// version that lets consumers fetch from followers (FeatureFollowerFetch).
+// newGroupWithInSyncFollowers returns a Raft group whose followers are in sync.
 func newGroupWithInSyncFollowers(t *testing.T, quiesces bool) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, quiesces)
-	for _, m := range g.nodes { // order does not matter
-		m.versionGate.setVersion(raftcore.Version8)
-	}
 
 	g.propose("one")
 	g.tick(3)
@@ -49,17 +45,6 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 
 	g.nodes[3].dropsIncoming = nil
 	g.tick(3)
-	g.wantInSync(false, true, true)
-}
-
-func TestLagNoticeRequiresClusterVersion(t *testing.T) {
-	g := newGroupWithInSyncFollowers(t, true)
-	g.nodes[1].versionGate.setVersion(raftcore.Version7)
-	g.nodes[3].dropsIncoming = isAppend
-	g.propose("two")
-	g.tick(lagDetectionTicksMax)
-	// Node 3 lags but still counts as in sync. At cluster version 7, the leader cannot send it a
-	// lag notice.
 	g.wantInSync(false, true, true)
 }
 

@@ -32,13 +32,13 @@ func NewVersionGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) 
 	return g
 }
 
-// Version returns the highest cluster version that this node may use. It returns Version2, the
-// lowest version, if g is nil.
+// Version returns the highest cluster version that this node may use. That is at least
+// raftcore.OldestRunningVersion, even if g is nil.
 func (g *Gate) Version() raftcore.Version {
 	if g == nil {
-		return raftcore.Version2
+		return raftcore.OldestRunningVersion
 	}
-	return max(raftcore.Version2, raftcore.Version(g.version.Load()))
+	return max(raftcore.OldestRunningVersion, raftcore.Version(g.version.Load()))
 }
 
 // blockOlderBuilds prevents builds that do not support cluster version v from using this node. The

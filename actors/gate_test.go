@@ -25,14 +25,14 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 	return n.Version()
 }
 
-// newClusterVersion2Fixture returns a fixture whose store is at cluster version 2, and the Gate
+// newUpgradableFixture returns a fixture whose store is at cluster version 11, and the Gate
 // that holds that version. The Gate calls blockOlderBuilds before it raises the version.
-func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *Gate) {
+func newUpgradableFixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *Gate) {
 	t.Helper()
-	gate := NewVersionGate(raftcore.Version2, blockOlderBuilds)
+	gate := NewVersionGate(raftcore.Version11, blockOlderBuilds)
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Gate = gate })
 	b := new(store.Batch)
-	store.PutNodeRecord(b, store.Node{Cluster: "c", StoreID: "s", NodeID: 1})
+	store.PutNodeRecord(b, store.Node{Format: uint32(raftcore.Version11), Cluster: "c", StoreID: "s", NodeID: 1})
 	if err := r.kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
@@ -64,12 +64,12 @@ var initialPosition = raftcore.Position{Index: 1, Term: 1}
 func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	var r *fixture
 	var closed []raftcore.Version
-	r, gate := newClusterVersion2Fixture(t, func(v raftcore.Version) error {
+	r, gate := newUpgradableFixture(t, func(v raftcore.Version) error {
 		closed = append(closed, v)
 		last := r.publishedStatus.Load().Last
-		if len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version2 {
+		if len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version11 {
 			t.Errorf("older builds were blocked with %v applied and last index %d, want 1 payload and the store "+
-				"still at version 2", r.stateMachine.payloads, last)
+				"still at version 11", r.stateMachine.payloads, last)
 		}
 		return nil
 	})
@@ -77,45 +77,45 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	r.runUntilIdle()
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte("early")}}))
 	r.runUntilIdle()
-	if closed != nil || gate.Version() != raftcore.Version2 || r.status().Version != 0 {
+	if closed != nil || gate.Version() != raftcore.Version11 || r.status().Version != 0 {
 		t.Fatalf("after an unversioned entry: blockOlderBuilds calls %v, gate version %d, "+
-			"replica version %d, want none, 2, 0", closed, gate.Version(), r.status().Version)
+			"replica version %d, want none, 11, 0", closed, gate.Version(), r.status().Version)
 	}
 
 	r.queueForReplica(appendFromLeader(raftcore.Position{Index: 2, Term: 5}, &raftcore.Entry{
-		Version:  raftcore.Version3,
+		Version:  raftcore.Version12,
 		Payloads: [][]byte{[]byte("late")},
 	}))
 	r.runUntilIdle()
 
-	if !slices.Equal(closed, []raftcore.Version{raftcore.Version3}) || gate.Version() != raftcore.Version3 ||
-		storedVersion(t, r.kv) != raftcore.Version3 {
+	if !slices.Equal(closed, []raftcore.Version{raftcore.Version12}) || gate.Version() != raftcore.Version12 ||
+		storedVersion(t, r.kv) != raftcore.Version12 {
 		t.Errorf(
-			"after a version 3 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [3], 3, 3",
+			"after a version 12 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [12], 12, 12",
 			closed, gate.Version(), storedVersion(t, r.kv))
 	}
 
-	if r.status().Version != raftcore.Version3 || len(r.stateMachine.payloads) != 2 {
-		t.Errorf("replica applied %v at version %d, want 2 payloads at version 3",
+	if r.status().Version != raftcore.Version12 || len(r.stateMachine.payloads) != 2 {
+		t.Errorf("replica applied %v at version %d, want 2 payloads at version 12",
 			r.stateMachine.payloads, r.status().Version)
 	}
 }
 
 func TestFailedVersionUpgradeStoresNothing(t *testing.T) {
-	r, gate := newClusterVersion2Fixture(t, func(raftcore.Version) error { return errors.New("planted") })
+	r, gate := newUpgradableFixture(t, func(raftcore.Version) error { return errors.New("planted") })
 	r.runUntilIdle()
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{
-		Version:  raftcore.Version3,
+		Version:  raftcore.Version12,
 		Payloads: [][]byte{[]byte("late")},
 	}))
-	if out := r.runUntilIdle(); len(out) > 0 || len(r.writerErrors) != 1 || gate.Version() != raftcore.Version2 {
-		t.Errorf("after a failed upgrade: sent %v, writer errors %v, version %d, want no messages, 1 error, version 2",
+	if out := r.runUntilIdle(); len(out) > 0 || len(r.writerErrors) != 1 || gate.Version() != raftcore.Version11 {
+		t.Errorf("after a failed upgrade: sent %v, writer errors %v, version %d, want no messages, 1 error, version 11",
 			out, r.writerErrors, gate.Version())
 	}
 }
 
 func TestProposalUsesStoreClusterVersion(t *testing.T) {
-	r, _ := newClusterVersion2Fixture(t, nil)
+	r, _ := newUpgradableFixture(t, nil)
 	r.electAsLeader()
 	propose := func() *raftcore.Entry {
 		ms, _ := newProposals(t, "x")
@@ -131,21 +131,21 @@ func TestProposalUsesStoreClusterVersion(t *testing.T) {
 		return &e
 	}
 
-	if e := propose(); e.Version != 0 {
-		t.Errorf("entry version before the store upgrade = %d, want 0", e.Version)
+	if e := propose(); e.Version != raftcore.Version11 {
+		t.Errorf("entry version before the store upgrade = %d, want 11", e.Version)
 	}
 
 	raise := &WriteRequest{Batch: new(store.Batch)}
-	raise.Batch.Require(raftcore.Version3)
+	raise.Batch.Require(raftcore.Version12)
 	r.system.Root.Send(r.logWriterPID, raise)
 	r.runUntilIdle()
-	if e := propose(); e.Version != raftcore.Version3 {
-		t.Errorf("entry version after the store upgrade = %d, want 3", e.Version)
+	if e := propose(); e.Version != raftcore.Version12 {
+		t.Errorf("entry version after the store upgrade = %d, want 12", e.Version)
 	}
 }
 
 func TestApplyUnknownVersionStopsReplica(t *testing.T) {
-	r, _ := newClusterVersion2Fixture(t, nil)
+	r, _ := newUpgradableFixture(t, nil)
 	r.runUntilIdle()
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{
 		Version:  raftcore.LatestSupportedVersion + 1,
@@ -154,9 +154,9 @@ func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	r.runUntilIdle()
 	var newer *raftcore.NewerVersionError
 
-	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {
+	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version11 {
 		t.Errorf(
 			"after an entry of an unknown version: panics %v, store version %d, "+
-				"want 1 NewerVersionError and version 2", r.panics, storedVersion(t, r.kv))
+				"want 1 NewerVersionError and version 11", r.panics, storedVersion(t, r.kv))
 	}
 }

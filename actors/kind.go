@@ -60,14 +60,13 @@ func (r *Replica) setStateMachine(machine Machine) {
 		r.coordinator.machine = m
 		r.coordinator.updateLogLimits()
 
-	case RecordStateMachine:
+	case partitionStateMachine:
 		if r.partition == nil {
 			r.dropKind()
 			r.partition = newPartitionKind(&r.kindDeps)
 			r.kind = r.partition
 		}
-		r.partition.records = m
-		r.partition.machine, _ = m.(partitionStateMachine)
+		r.partition.machine = m
 
 	default:
 		r.dropKind()

@@ -70,10 +70,6 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 // announceReason lets the node of every voter show why the leader of this term changes.
 func (h *leaderTransfer) announceReason(why leadership.Reason) {
 	h.cfg.Board.RecordTransfer(h.leaderTerm, why)
-	if !h.cfg.Gate.Version().Has(raftcore.FeatureTransferReasons) {
-		return
-	}
-
 	for _, n := range h.nodesOf(h.appliedState.ConfState.GetVoters()) {
 		if n != h.cfg.Node {
 			h.cfg.Sender.SendControl(n, &raftv1.Control{

@@ -126,15 +126,9 @@ func (a *applier) truncateLog() bool {
 	return true
 }
 
-// mayTruncateEarly reports whether the Raft log may be truncated past uncompacted records. After a
-// rollback, an earlier build reads those records but never frees their space. Before an upgrade is
-// finalized, only a disk that is filling up justifies that cost.
-func (a *applier) mayTruncateEarly() bool {
-	if a.isSearchingDeadEntries {
-		return false // the log must keep the dead entries until they are found
-	}
-	return a.cfg.Gate.Version().Has(raftcore.FeatureEarlyTruncation) || a.cfg.Space.IsScarce()
-}
+// mayTruncateEarly reports whether the Raft log may be truncated past uncompacted records. The log
+// must keep the dead entries until they are found.
+func (a *applier) mayTruncateEarly() bool { return !a.isSearchingDeadEntries }
 
 // firstStoredIndex returns the value of Status.FirstStoredIndex.
 func (m *sharedState) firstStoredIndex() raftcore.Index {

@@ -8,6 +8,7 @@ import (
 
 // partitionStateMachine lists the methods that a partition's components need.
 type partitionStateMachine interface {
+	RecordStateMachine
 	CompactedStateMachine
 	ProducerStateMachine
 	TransactionalStateMachine
@@ -20,9 +21,6 @@ var _ partitionStateMachine = (*partition.StateMachine)(nil)
 // partitionHost holds the dependencies that all components of a partition share.
 type partitionHost struct {
 	*kindDeps
-	records RecordStateMachine
-	// machine is the same state machine as records. It is nil if ReplicaConfig.OpenMachine has
-	// returned one that supports only retention, such as that of the first release.
 	machine partitionStateMachine
 }
 
@@ -123,14 +121,12 @@ func (p *partitionKind) onLeadershipChanged() {
 func (p *partitionKind) onAppliedStateStored(i raftcore.Index) { p.compaction.onAppliedStateStored(i) }
 
 func (p *partitionKind) fillStatus(s *Status) {
-	if p.machine != nil {
-		s.LogTimeMillis = p.machine.LogTimeMillis()
-		s.ProducerBytes = p.producerExpiry.countMemory()
-		s.Tiering = p.offloader.status()
-		s.Tiering.BacklogBytes = min(s.Tiering.BacklogBytes, s.Bytes) // an Offload may have followed the check
-		s.HasLockedJobs = p.shareGroups.leader != nil && p.shareGroups.leader.HasLocks()
-		s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
-	}
+	s.LogTimeMillis = p.machine.LogTimeMillis()
+	s.ProducerBytes = p.producerExpiry.countMemory()
+	s.Tiering = p.offloader.status()
+	s.Tiering.BacklogBytes = min(s.Tiering.BacklogBytes, s.Bytes) // an Offload may have followed the check
+	s.HasLockedJobs = p.shareGroups.leader != nil && p.shareGroups.leader.HasLocks()
+	s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
 }
 
 func (p *partitionKind) prepareProposal(m *Propose) error {

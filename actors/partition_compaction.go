@@ -37,11 +37,6 @@ type CompactionJob struct {
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the time from the voters' clocks when the job was created
 
-	// Voters holds the voters at the time when the job was created.
-	//
-	// Deprecated: Use Board, which stays current.
-	Voters []raftcore.NodeID
-
 	canceled, finished, failed atomic.Bool
 	recheckAtMillis            atomic.Int64
 }
@@ -152,8 +147,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		c.compactionInProgress = false
 		c.commandsAwaitingSettings = nil
 	}
-	if !c.cfg.Compaction.Enabled || c.termAsLeader() == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil ||
-		!c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
+	if !c.cfg.Compaction.Enabled || c.termAsLeader() == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil {
 		return
 	}
 
@@ -175,7 +169,6 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		Board:     c.cfg.Board,
 		Policy:    c.cfg.Compaction,
 		NowMillis: now.Millis,
-		Voters:    c.cfg.Board.Load().Voters,
 	}
 
 	c.uncompactedBytesAtJobStart = s.RowBytes

@@ -80,10 +80,9 @@ func (p *producerExpiry) expiryInput() partition.ExpiryInput {
 	settings := p.cfg.Expiry()
 	idleTicks := p.cfg.millisToTicks(p.machine.ProducerIdleMillis(settings.ProducerMillis))
 	in := partition.ExpiryInput{
-		IdleBefore:     p.highWatermarkHistory.highWatermarkTicksAgo(idleTicks),
-		ExpiryMillis:   settings.ProducerMillis,
-		IsMemoryShort:  p.cfg.Capacity.HasExcessProducers(p.countedBytes, earlyExpiryPercent),
-		ClusterVersion: p.cfg.Gate.Version(),
+		IdleBefore:    p.highWatermarkHistory.highWatermarkTicksAgo(idleTicks),
+		ExpiryMillis:  settings.ProducerMillis,
+		IsMemoryShort: p.cfg.Capacity.HasExcessProducers(p.countedBytes, earlyExpiryPercent),
 	}
 
 	if settings.MayBeStale {
@@ -114,7 +113,7 @@ func (p *producerExpiry) countMemory() int64 {
 
 // admit refuses the first batch of a new producer if there is no memory for its state.
 func (p *producerExpiry) admit(m *Propose) error {
-	if p.cfg.Capacity.HasExcessProducers(p.countedBytes, 100) && p.termAsLeader() != 0 && p.machine != nil &&
+	if p.cfg.Capacity.HasExcessProducers(p.countedBytes, 100) && p.termAsLeader() != 0 &&
 		p.machine.IsFromNewProducer(&m.Command) {
 		return partition.ErrProducerMemoryFull
 	}

@@ -17,7 +17,6 @@ const testProducerIdleTicks = 60
 func newProducerExpiryFixture(t *testing.T) *fixture {
 	t.Helper()
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
-		c.Gate = NewVersionGate(raftcore.Version3, nil)
 		c.MinuteTicks = testProducerIdleTicks
 		c.OpenMachine = func(v store.View, prefix []byte) (Machine, error) {
 			return partition.Open(v, prefix, partition.Limits{Sessions: 2, IdleMillis: 60_000})

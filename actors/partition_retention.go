@@ -51,12 +51,12 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 		return
 	}
 
-	start, end := r.records.Bounds()
+	start, end := r.machine.Bounds()
 	keep, now := r.effectiveRetention()
 	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
 	remoteEnd, remoteBytes := r.remotePart()
 	keep.DeletesRemote = keep.DeletesRemote && remoteEnd > start
-	bytes := r.records.Bytes() + remoteBytes
+	bytes := r.machine.Bytes() + remoteBytes
 	if start == end || known && !keep.Due(r.oldestRecord, bytes, now) {
 		r.proposeTruncation(partition.Truncation{}, false)
 		return
@@ -74,9 +74,6 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 
 // remotePart returns the end and the size of the records that are only in the bucket.
 func (r *retentionEnforcer) remotePart() (end raftcore.Offset, bytes int64) {
-	if r.machine == nil {
-		return 0, 0
-	}
 	s := r.machine.Summary()
 	return s.Remote.End, s.RemoteBytes
 }
@@ -105,7 +102,7 @@ func (r *retentionEnforcer) startSearch(s *retentionSearch) {
 // proposeTruncation proposes t if ok is set. Otherwise it may propose to delete the Raft entries
 // before the oldest record.
 func (r *retentionEnforcer) proposeTruncation(t partition.Truncation, ok bool) {
-	records := r.records
+	records := r.machine
 	if ok && !r.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}

@@ -36,7 +36,7 @@ func encodeTestBatch(records int) []byte {
 
 // encodeTestEntry encodes payloads as the content of an entry.
 func encodeTestEntry(millis int64, payloads ...[]byte) []byte {
-	e := raftcore.Entry{Time: millis, Payloads: payloads}
+	e := raftcore.Entry{Version: raftcore.OldestRunningVersion, Time: millis, Payloads: payloads}
 	return e.AppendTo(nil)
 }
 
@@ -260,7 +260,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
 		encodeTestEntry(3,
 			partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.
-				Command().AppendTo(nil, raftcore.Version2)))
+				Command().AppendTo(nil)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
 		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2",
 			s.LogStart, s.FirstIndex)
@@ -301,7 +301,7 @@ func TestCopySkipsLargeDeletion(t *testing.T) {
 		r.dispatcher.runUntilIdle()
 		r.replicateFromNode2(5, slices.Repeat([][]byte{encodeTestEntry(1, encodeTestBatch(1))}, 10)...)
 
-		s := &outgoingSnapshot{source: &SnapshotSource{mayResume: true}}
+		s := &outgoingSnapshot{source: &SnapshotSource{}}
 		r.replicaActor.outgoingSnapshots.transfers = []*outgoingSnapshot{s}
 		c := r.replicaActor.outgoingSnapshots.trackCopy(s.source.toReplica)
 
@@ -309,7 +309,7 @@ func TestCopySkipsLargeDeletion(t *testing.T) {
 			To:      raftcore.Offset(deleted),
 			Bytes:   uint64(deleted * len(encodeTestBatch(1))),
 			Discard: raftcore.Index(deleted + 1),
-		}.Command().AppendTo(nil, raftcore.Version2)
+		}.Command().AppendTo(nil)
 		r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
 			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 11, LogTerm: 5, Commit: 12,
 			Entries: []*raftv1.LogEntry{{Term: 5, Index: 12, Data: encodeTestEntry(2, deletion)}},
@@ -365,7 +365,7 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 							To:      2,
 							Bytes:   uint64(2 * len(encodeTestBatch(1))),
 							Discard: 3,
-						}.Command().AppendTo(nil, raftcore.Version2)),
+						}.Command().AppendTo(nil)),
 				}},
 			}
 

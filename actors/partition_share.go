@@ -60,10 +60,8 @@ func (s *shareLeader) activate() error {
 	switch {
 	case s.hasFailed():
 		return ErrStopped
-	case s.machine == nil || !isCaughtUpLeader(s):
+	case !isCaughtUpLeader(s):
 		return s.notLeaderError()
-	case !s.cfg.Gate.Version().Has(raftcore.FeatureShareGroups):
-		return share.ErrUnsupported
 	case s.leader == nil:
 		host := shareHost{s, WithMonotonicClock(s.cfg.Clock), s.termAsLeader()}
 		s.leader = share.NewLeader(host, host.term, s.machine.ShareGroups())
@@ -121,7 +119,7 @@ func (s *shareLeader) hasPendingWork() bool { return s.leader != nil && s.leader
 func (s *shareLeader) shutdown() { s.deactivate(ErrStopped) }
 
 func (p *partitionHost) hasSubscriptions() bool {
-	return p.machine != nil && !p.machine.ShareGroups().IsEmpty()
+	return !p.machine.ShareGroups().IsEmpty()
 }
 
 func (p *partitionKind) affectsReaders(entries []*raftpb.Entry) bool {
@@ -150,10 +148,6 @@ func (h shareHost) NotifyAvailable() { h.cfg.Board.shareWatches.notify() }
 func (h shareHost) ConfirmSubscription(id uint64) bool {
 	has := h.cfg.HasShareSubscription
 	return has != nil && h.settingsChecker.checkOrRequestConfirmation() && has(id)
-}
-
-func (h shareHost) HasQueueControl() bool {
-	return h.cfg.Gate.Version().Has(raftcore.FeatureQueueControl)
 }
 
 func (h shareHost) IsTransferring() bool { return h.isTransferringLeadership() }

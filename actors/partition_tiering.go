@@ -97,7 +97,7 @@ func (o *offloader) advanceTicks(ticks int) {
 
 // takeNextStep starts the steps that are due. It runs at each periodic check, and after each step.
 func (o *offloader) takeNextStep() {
-	if o.machine == nil || o.commandInFlight {
+	if o.commandInFlight {
 		return
 	}
 
@@ -115,7 +115,7 @@ func (o *offloader) takeNextStep() {
 
 	// A partition that has committed no object can still have orphans. The prefix is also empty until
 	// the node has loaded its metadata.
-	if policy.Prefix == "" || !o.cfg.Gate.Version().Has(raftcore.FeatureTieredStorage) {
+	if policy.Prefix == "" {
 		return
 	}
 	if o.cfg.RemoteStorage == nil {

@@ -60,7 +60,6 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 				SweepAfterMillis: sweepAfter, Metadata: func() *metadata.State { return new(metadata.State) },
 			},
 		}
-		cfg.Gate.version.Store(uint32(raftcore.Version10))
 
 		machine := offloadedMachine{mark: partition.SweepMark{RemoteEnd: 9, Millis: c.markMillis}}
 		o := offloader{partitionHost: &partitionHost{kindDeps: &kindDeps{h, cfg}, machine: machine}}

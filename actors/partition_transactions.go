@@ -28,7 +28,7 @@ type TransactionalStateMachine interface {
 }
 
 func (p *partitionKind) activateTransactions() {
-	if p.transactions.participant == nil && p.machine != nil {
+	if p.transactions.participant == nil {
 		p.transactions.startParticipant(p.machine.Transactions(), nil)
 	}
 }
@@ -59,7 +59,7 @@ func (p *partitionKind) checkOrphanedTransactionsIfDue(ticks int) {
 		return
 	}
 
-	if p.machine != nil && p.machine.Transactions().HasOpen() {
+	if p.machine.Transactions().HasOpen() {
 		p.activateTransactions()
 	}
 	p.transactions.checkOrphanedTransactions()

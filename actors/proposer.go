@@ -174,10 +174,7 @@ func (a *proposer) rejectInvalidProposals() {
 // the usual limit by the size of its header, because it must be able to carry a record batch of the
 // maximum size.
 func (a *proposer) payloadBytesMax(p *Propose) int {
-	limit := a.cfg.EntryBytesMax
-	if a.cfg.Gate.Version().Has(raftcore.FeatureLargeBatches) {
-		limit = a.cfg.PayloadBytesMax
-	}
+	limit := a.cfg.PayloadBytesMax
 	if p.isCompactionCommand {
 		limit += partition.ReplacementOverheadMax
 	}

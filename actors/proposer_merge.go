@@ -30,7 +30,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 
 	total := 0
 	for _, p := range proposals {
-		total += p.encodedSize(e.Version)
+		total += p.encodedSize()
 	}
 
 	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
@@ -42,7 +42,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	cutBefore := func(end int) {
 		encoded := e.AppendHeader(rest, end-first)
 		for _, p := range proposals[first:end] {
-			encoded = p.appendToEntry(encoded, e.Version)
+			encoded = p.appendToEntry(encoded)
 		}
 
 		entries = append(entries, encoded)
@@ -54,7 +54,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	}
 
 	for i, p := range proposals {
-		payloadSize := p.encodedSize(e.Version)
+		payloadSize := p.encodedSize()
 		needsNewEntry := i > 0 &&
 			(p.Command.Kind == partition.KindReplacement || proposals[i-1].Command.Kind == partition.KindReplacement)
 		if needsNewEntry || size > 0 && size+payloadSize > a.cfg.EntryBytesMax || i-first == a.cfg.TurnMessagesMax {

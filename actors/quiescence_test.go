@@ -97,9 +97,12 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 
 func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, false)
+	m := g.nodes[3]
+	m.queueForReplica(&WaitReadableRequest{Reply: make(chan error, 1)}) // only readers get commit updates
+	g.runUntilIdle()
+
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("one")
-	m := g.nodes[3]
 	st := g.nodes[1].status()
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()

@@ -106,7 +106,7 @@ func (f *replicationFilter) withholdIfCommitUpdate(m *raftpb.Message) bool {
 	to.awaitsProbe = false
 	to.withheldUpdate = nil
 
-	if !isCommitUpdate || !canWait || !f.cfg.Gate.Version().Has(raftcore.FeatureCommitUpdatesOnRequest) {
+	if !isCommitUpdate || !canWait {
 		return false
 	}
 

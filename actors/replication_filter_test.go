@@ -4,17 +4,13 @@ import (
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// newGroupAtVersion returns a Raft group at the given cluster version, and the number of messages
+// newCountingGroup returns a Raft group, and the number of messages
 // of each type that node 2 has received since its last reset.
-func newGroupAtVersion(t *testing.T, v raftcore.Version, quiesces bool) (*testRaftGroup, map[raftv1.MessageType]int) {
+func newCountingGroup(t *testing.T, quiesces bool) (*testRaftGroup, map[raftv1.MessageType]int) {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, quiesces)
-	for _, n := range g.nodes {
-		n.versionGate.setVersion(v)
-	}
 	g.tick(2)
 
 	received := map[raftv1.MessageType]int{}
@@ -28,7 +24,7 @@ func newGroupAtVersion(t *testing.T, v raftcore.Version, quiesces bool) (*testRa
 // A busy follower gets one append per entry and no heartbeats. The first heartbeat after the last
 // append carries the commit index.
 func TestFilterSendsOnlyAppendsWhileBusy(t *testing.T) {
-	g, received := newGroupAtVersion(t, raftcore.Version9, false)
+	g, received := newCountingGroup(t, false)
 	const entries = 3 * ElectionTicksDefault
 	for range entries {
 		g.propose("record")
@@ -47,7 +43,7 @@ func TestFilterSendsOnlyAppendsWhileBusy(t *testing.T) {
 
 // Appends can be stuck behind other Raft groups' data, which heartbeats overtake.
 func TestFilterKeepsHeartbeatsWithoutAcks(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g, _ := newCountingGroup(t, false)
 	g.nodes[2].dropsIncoming = func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND
 	}
@@ -62,19 +58,9 @@ func TestFilterKeepsHeartbeatsWithoutAcks(t *testing.T) {
 	}
 }
 
-// A follower on an earlier build cannot ask for commit updates.
-func TestFilterKeepsUpdatesBeforeVersion9(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version8, false)
-	g.propose("one", "two")
-
-	if got, want := g.nodes[2].status().Applied, g.nodes[1].status().Last; got != want {
-		t.Errorf("follower has applied index %d, want %d without a tick", got, want)
-	}
-}
-
 // Only the follower with a reader gets commit updates, and only while it has readers.
 func TestFilterSendsUpdatesToReaders(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g, _ := newCountingGroup(t, false)
 	g.propose("one")
 
 	reply := make(chan error, 1)
@@ -93,7 +79,7 @@ func TestFilterSendsUpdatesToReaders(t *testing.T) {
 }
 
 func TestFilterSendsUpdateBeforeQuiescing(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, true)
+	g, _ := newCountingGroup(t, true)
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	g.propose("one")
 	g.tick(1)
@@ -107,7 +93,7 @@ func TestFilterSendsUpdateBeforeQuiescing(t *testing.T) {
 // The transport delays commit updates, so a needless one would arrive after the follower has
 // quiesced, and wake it.
 func TestFilterDropsUpdateAfterHeartbeat(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, true)
+	g, _ := newCountingGroup(t, true)
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	g.propose("one")
 	g.nodes[1].queueForReplica(&ReadEndOffset{new(readEndOffsetResult)})
@@ -122,7 +108,7 @@ func TestFilterDropsUpdateAfterHeartbeat(t *testing.T) {
 }
 
 func TestFilterKeepsHeartbeatsWhenLate(t *testing.T) {
-	g, received := newGroupAtVersion(t, raftcore.Version9, false)
+	g, received := newCountingGroup(t, false)
 	g.propose("one")
 
 	leader := g.nodes[1]
@@ -137,7 +123,7 @@ func TestFilterKeepsHeartbeatsWhenLate(t *testing.T) {
 
 // The health check can compare the replicas of a busy Raft group only at this earlier state.
 func TestStatusKeepsStateOfFollowers(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g, _ := newCountingGroup(t, false)
 	g.propose("one", "two", "three")
 
 	follower := g.nodes[2].status()
@@ -150,7 +136,7 @@ func TestStatusKeepsStateOfFollowers(t *testing.T) {
 // When all appends in flight are lost, only an empty append restarts replication. It carries a new
 // commit index as long as the other follower keeps the log growing.
 func TestFilterKeepsProbeUnderLoad(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g, _ := newCountingGroup(t, false)
 	g.nodes[2].dropsIncoming = func(*raftv1.Envelope) bool { return true }
 	const moreThanInFlightLimit = 300
 	for range moreThanInFlightLimit {
@@ -170,7 +156,7 @@ func TestFilterKeepsProbeUnderLoad(t *testing.T) {
 
 // A follower's write does not wake it, but readers still see the records.
 func TestCompletionWaitsForNextMessage(t *testing.T) {
-	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g, _ := newCountingGroup(t, false)
 	follower := g.nodes[2]
 	before := follower.counters.Iterations.Load()
 	g.propose("one", "two", "three")

@@ -32,6 +32,7 @@ func newGroupNeedingSnapshot(t *testing.T, paddingBytes int) *testRaftGroup {
 	t.Helper()
 	g := newTestRaftGroup(t, smallLogLimits)
 	g.propose(makePayloads("before", 3, 0)...)
+	g.tick(2) // a heartbeat carries the commit index
 	g.isolatedNodes[3] = true
 	g.propose(makePayloads("after", 30, paddingBytes)...)
 	g.tick(30) // node 1 notices that node 3 is down and stops streaming entries to it

@@ -154,11 +154,7 @@ func (a *applier) keepEntriesForCopies(to raftcore.Index) raftcore.Index {
 // highestTruncatableIndex returns the index after which a member that is being copied needs the log.
 func (o *outgoingSnapshots) highestTruncatableIndex(c *replicaCopy) raftcore.Index {
 	if s := o.transferTo(c.Replica); s != nil {
-		index := raftcore.Index(s.source.highestTruncatableIndex.Load())
-		if s.source.mayResume {
-			return max(index, c.skippedIndex)
-		}
-		return index
+		return max(raftcore.Index(s.source.highestTruncatableIndex.Load()), c.skippedIndex)
 	}
 
 	// A corrupt entry that the other replicas have truncated cannot be repaired, and must go.

@@ -104,14 +104,11 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		snapshotID:  o.cfg.Incarnation<<32 | o.lastSnapshotID,
 		chunkBytes:  o.cfg.ChunkBytes,
 		sentBytes:   &o.trackCopy(to).sentBytes,
-		mayResume:   o.cfg.Gate.Version().Has(raftcore.FeatureResumableSnapshots),
 		notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
 
-	source.highestTruncatableIndex.Store(m.GetSnapshot().GetMetadata().GetIndex())
-	if source.mayResume { // no view protects the entries
-		source.highestTruncatableIndex.Store(uint64(o.appliedState.LastTruncated.Index))
-	}
+	// No view protects the entries.
+	source.highestTruncatableIndex.Store(uint64(o.appliedState.LastTruncated.Index))
 
 	o.trackCopy(to).countedOverrun = false
 	o.describeNeed(source)

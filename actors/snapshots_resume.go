@@ -16,10 +16,8 @@ const (
 
 // recoverLeftoverData loads a partial copy from before a restart, and deletes other leftover data.
 func (s *snapshotReceiver) recoverLeftoverData() {
-	if s.cfg.Gate.Version().Has(raftcore.FeatureResumableSnapshots) {
-		if partial := s.log.TakePartialCopy(); partial != nil {
-			s.loadPartialCopy(partial)
-		}
+	if partial := s.log.TakePartialCopy(); partial != nil {
+		s.loadPartialCopy(partial)
 	}
 
 	if w := s.newWrite(); s.log.DropLeftoverData(w.Batch) {

@@ -11,13 +11,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newGroupAtVersion10 returns a Raft group in which node 3 needs a resumable snapshot. It has 3 MiB
+// newGroupNeedingResumable returns a Raft group in which node 3 needs a resumable snapshot. It has 3 MiB
 // of state, followed by about 2.5 MiB of entries.
-func newGroupAtVersion10(t *testing.T) *testRaftGroup {
+func newGroupNeedingResumable(t *testing.T) *testRaftGroup {
 	g := newTestRaftGroup(t, Keep{Entries: 24, Bytes: 1 << 30})
-	for _, n := range g.nodes {
-		n.versionGate.setVersion(raftcore.Version10)
-	}
 
 	g.isolatedNodes[3] = true
 	g.propose(makePayloads("missed", 31, 100<<10)...)
@@ -56,14 +53,6 @@ func (g *testRaftGroup) interruptCopy() {
 	c.endTransfer(RaftRPCResponse{Err: ErrStopped})
 }
 
-func TestSnapshotNotResumableBeforeVersion10(t *testing.T) {
-	g := newGroupNeedingSnapshot(t, 0)
-	g.nodes[1].versionGate.setVersion(raftcore.Version9)
-	if req, err := g.awaitSnapshot().source.OpenResumable(); err != nil || req.GetResumable() {
-		t.Fatalf("OpenResumable() = %v, %v, want a request that is not resumable", req, err)
-	}
-}
-
 // The disk has room only for the rest of the snapshot. The power loss also shows that chunks are
 // fsynced without any client write.
 func TestCopyKeepsProgress(t *testing.T) {
@@ -80,7 +69,7 @@ func TestCopyKeepsProgress(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newGroupAtVersion10(t)
+			g := newGroupNeedingResumable(t)
 			g.interruptCopy()
 			event(g)
 			g.nodes[3].space.Update(21<<20, smallDiskBytes)
@@ -97,7 +86,7 @@ func TestCopyKeepsProgress(t *testing.T) {
 }
 
 func TestPausedCopyIsFreedOnLowDisk(t *testing.T) {
-	g := newGroupAtVersion10(t)
+	g := newGroupNeedingResumable(t)
 	g.interruptCopy()
 	g.nodes[3].crash()
 	if s, err := store.InspectReplica(g.nodes[3].kv.SyncedView(), testGroupID); !s.HasLeftoverData {
@@ -113,7 +102,7 @@ func dropsAppends(e *raftv1.Envelope) bool { return len(e.GetEntries()) > 0 }
 
 // The writes during and after the transfer exceed what the log normally keeps.
 func TestLogIsKeptUntilCopyHasCaughtUp(t *testing.T) {
-	g := newGroupAtVersion10(t)
+	g := newGroupNeedingResumable(t)
 	c, _ := g.awaitResumable()
 	g.propose(makePayloads("during", 50, 0)...)
 	g.nodes[3].dropsIncoming = dropsAppends
@@ -137,7 +126,7 @@ func TestLogIsKeptUntilCopyHasCaughtUp(t *testing.T) {
 
 // The leader has no room for the log that is written during a transfer, until the producers pause.
 func TestCopyThatCannotEndIsReported(t *testing.T) {
-	g := newGroupAtVersion10(t)
+	g := newGroupNeedingResumable(t)
 	g.nodes[1].space.Update(16<<20+100<<10, smallDiskBytes)
 
 	for range 2 {
@@ -196,7 +185,7 @@ func (c *snapshotStream) queueNextChunk(reply chunkReplyFunc) {
 
 func TestChunkWindowFollowsOtherWrites(t *testing.T) {
 	for otherBytes, want := range map[int]int{0: 0, 2 << 20: 4, 12 << 20: 16} {
-		g := newGroupAtVersion10(t)
+		g := newGroupNeedingResumable(t)
 		c, _ := g.awaitResumable()
 
 		other := &WriteRequest{Batch: new(store.Batch)}

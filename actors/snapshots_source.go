@@ -51,7 +51,6 @@ type SnapshotSource struct {
 	content      *store.Snapshot
 	chunkCursors []store.SnapshotCursor // store position at which each chunk starts
 
-	mayResume bool
 	resumable *resumableChunks // if not nil, it reads content, and replaces or closes storeView
 	isUrgent  atomic.Bool      // the Raft group has no quorum without the follower
 

@@ -46,14 +46,10 @@ func (c *resumableChunks) read(i, bytesMax int) (data []byte, last bool, err err
 	return data, c.hasLast, nil
 }
 
-// OpenResumable is like Open, but returns a resumable request if the cluster version allows it. The
+// OpenResumable is like Open, but returns a resumable request. The
 // sender should then ask the receiver for its kept entries, and pass them to SkipEntries. Only the
 // latest chunks of a resumable snapshot can be read again.
 func (s *SnapshotSource) OpenResumable() (*raftv1.InstallSnapshotRequest, error) {
-	if !s.mayResume {
-		return s.Open()
-	}
-
 	req, err := s.openContent()
 	if err != nil {
 		return nil, err

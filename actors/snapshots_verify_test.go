@@ -28,7 +28,7 @@ func (m *testNode) corruptStagedEntry() *rot.KV {
 // The entry becomes corrupt after the receiver has reported it as kept.
 func TestCorruptCopyIsNotInstalled(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		g := newGroupAtVersion10(t)
+		g := newGroupNeedingResumable(t)
 		m := g.nodes[3]
 		g.interruptCopy()
 		if restarts {
@@ -50,7 +50,7 @@ func TestCorruptCopyIsNotInstalled(t *testing.T) {
 }
 
 func TestSlowVerificationKeepsCopyAlive(t *testing.T) {
-	g := newGroupAtVersion10(t)
+	g := newGroupNeedingResumable(t)
 	g.interruptCopy()
 	c, _ := g.awaitResumable()
 	g.nodes[3].slowStore.isHolding = true

@@ -95,7 +95,7 @@ type Status struct {
 	// InSync is set on a voting follower that is in contact with the leader and is not known to
 	// lag. A follower that starts to lag clears InSync within four election timeouts (see
 	// follower_lag.go). InSync is reliable only at cluster versions that support fetching from
-	// followers (raftcore.FeatureFollowerFetch).
+	// followers.
 	InSync bool
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID

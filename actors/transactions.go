@@ -60,7 +60,7 @@ func (t *transactionLeader) receive(msg Request) {
 	switch {
 	case t.termAsLeader() == 0 || t.hasFailed():
 		failTransactionRequest(msg, t.notLeaderError())
-	case t.cfg.TransactionCluster == nil || !t.cfg.Gate.Version().Has(raftcore.FeatureTransactions):
+	case t.cfg.TransactionCluster == nil:
 		failTransactionRequest(msg, transaction.ErrNotEnabled)
 	case !isCaughtUpLeader(t.host) || len(t.messagesAwaitingActivation) > 0:
 		t.messagesAwaitingActivation = append(t.messagesAwaitingActivation, msg)

@@ -40,10 +40,9 @@ func (a *appendWaitRecorder) BeginCoordinatorWait() error {
 	return a.waitErr
 }
 
-func newTransactionFixture(t *testing.T, v raftcore.Version) (*fixture, *fakeTransactionCluster) {
+func newTransactionFixture(t *testing.T) (*fixture, *fakeTransactionCluster) {
 	cluster := new(fakeTransactionCluster)
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
-		c.Gate = NewVersionGate(v, nil)
 		c.TransactionCluster = cluster
 	})
 	r.electAsLeader()
@@ -68,7 +67,7 @@ func (r *fixture) queueTransactionalAppend(waitErr error) *appendWaitRecorder {
 }
 
 func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
-	r, cluster := newTransactionFixture(t, raftcore.Version8)
+	r, cluster := newTransactionFixture(t)
 	refused := r.queueTransactionalAppend(ErrOverloaded)
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
@@ -99,7 +98,7 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 }
 
 func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
-	r, _ := newTransactionFixture(t, raftcore.Version8)
+	r, _ := newTransactionFixture(t)
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
@@ -109,15 +108,5 @@ func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 	r.runUntilIdle()
 	if !a.completed || a.Err == nil {
 		t.Errorf("transactional append after a step-down = %+v, want an error", a)
-	}
-}
-
-func TestTransactionalAppendNeedsVersion8(t *testing.T) {
-	r, cluster := newTransactionFixture(t, raftcore.Version7)
-	a := r.queueTransactionalAppend(nil)
-	r.runUntilIdle()
-	if !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
-		t.Errorf("transactional append at version 7 = %v and sent %v, want ErrNotEnabled and no messages",
-			a.Err, cluster.sentMessages)
 	}
 }

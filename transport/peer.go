@@ -57,7 +57,7 @@ type peer struct {
 	startNumber        uint64                    // from the peer's latest handshake
 	restartedAt        atomic.Pointer[time.Time] // when startNumber last changed; nil if it never did
 	relayHold          relayHold
-	pingInterval       time.Duration // from the peer's latest handshake; 0 if it sends no pings
+	pingInterval       time.Duration // the longer of this node's and the peer's
 	// presumedAlive is set when the peer has connected. It is cleared when the peer's process is
 	// reported as exited (Receiver.Gone).
 	presumedAlive bool
@@ -141,9 +141,7 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 	var helpers sync.WaitGroup
 	received := make(chan struct{}, 1)
 	helpers.Go(func() { cancel(p.readResponses(stream, r, &pings, received)) })
-	if p.pingInterval > 0 {
-		helpers.Go(func() { cancel(watchForSilence(ctx, received, silentAfterPings*p.pingInterval)) })
-	}
+	helpers.Go(func() { cancel(watchForSilence(ctx, received, silentAfterPings*p.pingInterval)) })
 	if r.relay == 0 {
 		helpers.Go(func() { cancel(p.awaitFasterRelay(ctx, r)) })
 	} else {
@@ -224,10 +222,7 @@ func (p *peer) admitHandshake(h *raftv1.Handshake) error {
 	}
 	p.clusterVersion = h.GetVersion()
 	p.recordStartNumber(h.GetHeader().GetStartNumber())
-	p.pingInterval = time.Duration(h.GetPingIntervalMs()) * time.Millisecond
-	if p.pingInterval > 0 {
-		p.pingInterval = max(p.pingInterval, p.t.cfg.PingInterval)
-	}
+	p.pingInterval = max(time.Duration(h.GetPingIntervalMs())*time.Millisecond, p.t.cfg.PingInterval)
 
 	if from := h.GetHeader().GetFromNode(); from != p.nodeID {
 		return fmt.Errorf("%w: found node %d at %s, expected node %d", ErrWrongNode, from, p.addr, p.nodeID)

@@ -194,7 +194,7 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 
 	reading = true
 	x.t.goroutines.Go(func() { x.readFrames(stream) })
-	return x.sendResponses(stream, h.GetPingIntervalMs() > 0)
+	return x.sendResponses(stream)
 }
 
 func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
@@ -333,13 +333,9 @@ func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 }
 
 // sendResponses sends control messages and pings until the stream ends.
-func (x *inboundStream) sendResponses(stream exchangeServer, sendsPings bool) error {
-	var pingDue <-chan time.Time
-	if sendsPings {
-		ticker := time.NewTicker(x.t.cfg.PingInterval)
-		defer ticker.Stop()
-		pingDue = ticker.C
-	}
+func (x *inboundStream) sendResponses(stream exchangeServer) error {
+	pings := time.NewTicker(x.t.cfg.PingInterval)
+	defer pings.Stop()
 
 	for {
 		if _, f := x.controlSendQueue.takePendingWork(); f != nil {
@@ -351,7 +347,7 @@ func (x *inboundStream) sendResponses(stream exchangeServer, sendsPings bool) er
 
 		select {
 		case <-x.controlSendQueue.wakeSender:
-		case <-pingDue:
+		case <-pings.C:
 			ping := &raftv1.Frame{PingMicros: x.t.clockMicros(), FramesReceived: x.framesReceived.Load()}
 			if err := x.sendFrame(stream, ping); err != nil {
 				return err

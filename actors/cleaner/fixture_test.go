@@ -174,7 +174,7 @@ func (f *fixture) applyProposal(p *actors.ProposeCompaction) *actors.CompactionS
 	response := &actors.CompactionStored{Job: p.Job}
 	for _, payload := range p.Payloads {
 		if f.appendAndApplyEntry(p.Job.Group,
-			payload.AppendTo(nil, raftcore.LatestSupportedVersion)) == raftcore.Accepted {
+			payload.AppendTo(nil)) == raftcore.Accepted {
 			response.AcceptedCommands++
 		}
 	}

@@ -18,8 +18,7 @@ const registrationWaitElectionTimeouts = 5
 // coordinator. After a while a majority is enough, because no node is ready without coordinators.
 // They get their other replicas when more nodes register.
 func (p *planningRound) planCoordinatorCreation() {
-	if p.controller.cfg.Coordinators < 0 || !p.clusterMetadata.Version().Has(raftcore.FeatureGroupCoordinators) ||
-		p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
+	if p.controller.cfg.Coordinators < 0 || p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
 		return
 	}
 

@@ -124,6 +124,7 @@ func newTestCluster(t testing.TB, replaceAfterTicks int, racks ...string) *testC
 			r.controllerPID = ctx.Spawn(Props(
 				actors.ControllerConfig{
 					ReplaceAfterTicks:   replaceAfterTicks,
+					Coordinators:        -1, // a test creates them if it needs them
 					MinuteTicks:         100,
 					SlowRoundTripMillis: 500,
 					Node:                1,

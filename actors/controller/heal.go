@@ -70,7 +70,7 @@ type corruptReplicaPlanner struct{ *sharedPlannerState }
 // old replica stops voting immediately, so a majority of dependable, caught-up voters must remain.
 func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members []metadata.Member) bool {
 	report := h.controller.leaderReport(g.ID)
-	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorruptReplica) || report == nil {
+	if report == nil {
 		return false
 	}
 
@@ -136,8 +136,7 @@ func (h *corruptReplicaPlanner) needsReplacement(
 
 // needsRoomForSnapshot reports whether a replica can catch up only if its data is deleted first.
 func (h *corruptReplicaPlanner) needsRoomForSnapshot(r raftcore.ReplicaID, report *groupLeaderReport) bool {
-	supported := h.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy)
-	return supported && report.snapshotRefusal(r).GetReplaceable()
+	return report.snapshotRefusal(r).GetReplaceable()
 }
 
 // rebuildPauseElectionTimeouts is long enough for every refused snapshot to be offered again, and

@@ -12,13 +12,11 @@ import (
 
 // newClusterWithCorruptReplica returns a three-node cluster with one partition. The replica on node
 // 3 has stopped because it is corrupt.
-func newClusterWithCorruptReplica(t *testing.T, v raftcore.Version) *testCluster {
+func newClusterWithCorruptReplica(t *testing.T) *testCluster {
 	r := newTestCluster(t, 1000, "", "", "")
 	r.createTopic("t", 1, 3)
-	r.clusterVersion = raftcore.Version4
-	if v >= raftcore.Version4 {
-		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(v, "c"))
-	}
+	r.clusterVersion = raftcore.OldestRunningVersion
+	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(r.clusterVersion, "c"))
 
 	r.groups[2].leader = 1
 	r.groups[2].laggingReplicas = []uint64{3}
@@ -38,7 +36,7 @@ func (r *testCluster) mustGetGroup(id raftcore.GroupID) metadata.Group {
 }
 
 func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
-	r := newClusterWithCorruptReplica(t, raftcore.Version4)
+	r := newClusterWithCorruptReplica(t)
 	r.blockReplicaMoves = true
 	r.tick(warmupElectionTimeouts*testElectionTicks + 10)
 	g := r.mustGetGroup(2)
@@ -63,9 +61,8 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 
 func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
 	for what, r := range map[string]*testCluster{
-		"earlier builds":   newClusterWithCorruptReplica(t, 0),
-		"another one lags": newClusterWithCorruptReplica(t, raftcore.Version4),
-		"drained":          newClusterWithCorruptReplica(t, raftcore.Version4),
+		"another one lags": newClusterWithCorruptReplica(t),
+		"drained":          newClusterWithCorruptReplica(t),
 	} {
 		if what == "another one lags" {
 			r.groups[2].laggingReplicas = []uint64{2, 3}
@@ -85,7 +82,7 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks}, metadataLeaderTerm: 5}
 	c.resetForTerm(5)
 	c.latestClusterTick = &ClusterTick{
-		ClusterMetadata: newClusterWithCorruptReplica(t, raftcore.Version4).metadataStateMachine.State(),
+		ClusterMetadata: newClusterWithCorruptReplica(t).metadataStateMachine.State(),
 	}
 
 	report := func(count uint32, replicas ...uint64) {
@@ -149,7 +146,7 @@ func TestReplaceCorruptNeedsHealthyMajority(t *testing.T) {
 		"another lags":              {func(r *testCluster) { r.groups[2].laggingReplicas = []uint64{2} }, false},
 		"another node is silent":    {func(r *testCluster) { r.ticksSinceLastMessage[2] = 1 }, false},
 	} {
-		r := newClusterWithCorruptReplica(t, raftcore.Version4)
+		r := newClusterWithCorruptReplica(t)
 		r.blockReplicaMoves = true
 		r.groups[2].laggingReplicas = nil
 		r.reportCorruptReplica(3, false)
@@ -176,7 +173,7 @@ func TestTwoReplicasWithoutSealedFileAreReplacedInTurn(t *testing.T) {
 		"the leader needs repair": {func(r *testCluster) { r.reportCorruptReplica(1, true) }, nil},
 		"both lag":                {func(r *testCluster) { r.groups[2].laggingReplicas = []uint64{2, 3} }, nil},
 	} {
-		r := newClusterWithCorruptReplica(t, raftcore.Version4)
+		r := newClusterWithCorruptReplica(t)
 		r.blockReplicaMoves = true
 		r.groups[2].laggingReplicas = nil
 		r.reportLostSealedFile(2)
@@ -197,7 +194,7 @@ func TestTwoReplicasWithoutSealedFileAreReplacedInTurn(t *testing.T) {
 // A corrupt leader must transfer its leadership to the only healthy voter. The third replica was
 // corrupt too, and its replacement is still catching up.
 func TestCorruptLeaderTransfersLeadership(t *testing.T) {
-	r := newClusterWithCorruptReplica(t, raftcore.Version4)
+	r := newClusterWithCorruptReplica(t)
 	r.blockReplicaMoves = true
 	r.tick(30)
 	r.reportCorruptReplica(1, false)
@@ -215,7 +212,7 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 // while the previous transfer is running. If the requests came too fast, the second voter might
 // never be tried.
 func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
-	r := newClusterWithCorruptReplica(t, raftcore.Version4)
+	r := newClusterWithCorruptReplica(t)
 	r.blockReplicaMoves = true
 	r.ignoreLeaderTransfers = true
 	r.tick(30)

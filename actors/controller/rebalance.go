@@ -44,9 +44,6 @@ func (s *sharedPlannerState) automaticMovesAllowed() bool {
 func (r *rebalancePlanner) planAutomaticMoves() {
 	c := r.controller
 	state := &r.controller.rebalancing
-	if !r.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) {
-		return
-	}
 
 	c.recordFinishedMoves(r.runningMoves)
 	// Skip rebalancing if this planning round has already proposed a replica move for another

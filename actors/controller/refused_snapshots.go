@@ -64,8 +64,6 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 			}
 		}
 		return deleteTopic
-	case refusal.GetReplaceable() && !s.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy):
-		return "upgrade all nodes and run mrctl cluster finalize, which lets the node delete its old copy first"
 	case g.Moving && !g.RebuildsInPlace(), slices.ContainsFunc(g.DesiredNodes(), s.isRemoved):
 		// Another move would be rejected. The controller itself cancels a move if that is harmless.
 		return deleteTopic

@@ -14,21 +14,19 @@ import (
 func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 	for _, c := range []struct {
 		nodes       int
-		version     raftcore.Version
 		replaceable bool
 		lagging     []uint64
 		advice      string
 	}{
-		{3, raftcore.Version9, true, []uint64{3}, ""},
-		{3, raftcore.Version8, true, []uint64{3}, "mrctl cluster finalize"},
-		{3, raftcore.Version9, true, []uint64{2}, "Alternatively, delete a topic"},
-		{3, raftcore.Version9, false, []uint64{3}, "mrctl partition move t 0 --to 1,2 --fewer-copies"},
-		{4, raftcore.Version9, false, []uint64{3}, "mrctl partition move t 0 --to 1,2,4"},
+		{3, true, []uint64{3}, ""},
+		{3, true, []uint64{2}, "Alternatively, delete a topic"},
+		{3, false, []uint64{3}, "mrctl partition move t 0 --to 1,2 --fewer-copies"},
+		{4, false, []uint64{3}, "mrctl partition move t 0 --to 1,2,4"},
 	} {
 		r := newTestCluster(t, 1000, make([]string, c.nodes)...)
 		r.createTopic("t", 1, 3)
-		r.clusterVersion = c.version
-		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(c.version, "c"))
+		r.clusterVersion = raftcore.OldestRunningVersion
+		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.OldestRunningVersion, "c"))
 		r.blockReplicaMoves = true
 		r.groups[2].leader = 1
 		r.groups[2].laggingReplicas = c.lagging

@@ -84,7 +84,7 @@ type slowness struct {
 // planDemotions demotes a node that stays slow, and ends the demotion of one that has recovered.
 func (p *planningRound) planDemotions() {
 	c, meta := p.controller, p.clusterMetadata
-	if c.cfg.SlowRoundTripMillis == 0 || !meta.Version().Has(raftcore.FeatureDemotion) {
+	if c.cfg.SlowRoundTripMillis == 0 {
 		return
 	}
 

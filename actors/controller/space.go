@@ -187,11 +187,7 @@ func (c *controller) reportedReplicaBytes(g raftcore.GroupID) (bytes uint64, kno
 		return 0, false
 	}
 
-	// A build without rebalancing reports 0 for every size.
-	leader, _ := c.latestClusterTick.ClusterMetadata.Node(report.leaderNode)
-	bytes = max(report.GetReplicaBytes(), report.GetBytes())
-
-	return bytes, bytes > 0 || raftcore.Version(leader.GetRules()).Has(raftcore.FeatureRebalancing)
+	return max(report.GetReplicaBytes(), report.GetBytes()), true
 }
 
 // replicaSize returns the disk space that a new replica of g needs. A partition of unknown size is

@@ -115,7 +115,7 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 	_, exposed := v.racks.RackWithMostVoters(current)
 	staysAtThree := len(current) <= 3 && (!exposed || v.clusterMetadata.RebalancingEnabled())
-	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (staysAtThree || v.canMoveVoters(current)) {
+	if staysAtThree || v.canMoveVoters(current) {
 		return v.racks.MetadataVotersMax()
 	}
 	return metadata.MetadataVotersMax

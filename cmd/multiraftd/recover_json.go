@@ -17,7 +17,6 @@ type recoveryJSON struct {
 	SafetyCopy          string                   `json:"safety_copy,omitempty"`
 	LostNodes           []raftcore.NodeID        `json:"lost_nodes"`
 	NodesWithoutReport  []raftcore.NodeID        `json:"nodes_without_report"`
-	NodesWithOldReport  []raftcore.NodeID        `json:"nodes_with_old_report"`
 	Groups              []recoveredGroupJSON     `json:"groups"`
 	OffsetResets        []offsetResetJSON        `json:"offset_resets"`
 	AbortedTransactions []abortedTransactionJSON `json:"aborted_transactions"`
@@ -84,7 +83,6 @@ func (r *disasterRecovery) printJSON(w io.Writer) error {
 		SafetyCopy:          r.dataDirBackupPath,
 		LostNodes:           toJSONList(plan.DeclaredLostNodes, nodeID),
 		NodesWithoutReport:  toJSONList(plan.NodesWithoutReport, nodeID),
-		NodesWithOldReport:  toJSONList(plan.NodesWithOldReport, nodeID),
 		Groups:              toJSONList(plan.GroupRecoveries, newRecoveredGroupJSON),
 		OffsetResets:        toJSONList(plan.ConsumerOffsetResets, newOffsetResetJSON),
 		AbortedTransactions: toJSONList(plan.AbortedTransactions, newAbortedTransactionJSON),

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -143,12 +142,8 @@ func (r *disasterRecovery) checkOwnReport(report recovery.Report, currentJSON []
 			report.Node, applied, describeReportFile(file))}
 	}
 
-	// A report of an earlier release lacks these fields, so compare only the others.
-	own := r.localRecoveryReport
-	if report.BuildVersion == 0 {
-		report.Transactions, report.Deleted = cmp.Or(report.Transactions, own.Transactions), own.Deleted
-	}
-	report.BuildVersion = own.BuildVersion
+	// The previous release writes the same report for the same data.
+	report.BuildVersion = r.localRecoveryReport.BuildVersion
 
 	reportJSON, err := json.Marshal(report)
 	if err != nil || bytes.Equal(reportJSON, currentJSON) {

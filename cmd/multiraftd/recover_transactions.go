@@ -21,14 +21,6 @@ Save this list, because the cluster does not keep it. Restart the transactional 
 
 `)
 	}
-
-	if len(plan.NodesWithOldReport) > 0 {
-		fmt.Fprintf(r.out, `Warning: an earlier release wrote the report of %s, without its transactions.
-The list of aborted transactions and the "ALL IS THERE BELOW" column may be wrong.
-To correct them, write the report again with this release.
-
-`, formatNodes(plan.NodesWithOldReport))
-	}
 }
 
 func (r *disasterRecovery) printAbortedTransaction(t recovery.AbortedTransaction) {

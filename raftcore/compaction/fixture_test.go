@@ -104,7 +104,7 @@ func (f *fixture) appendBatches(batches ...[]byte) {
 		if o.Verdict != raftcore.Accepted {
 			f.t.Fatalf("Apply(batch %d) = %v, want Accepted", i, o)
 		}
-		plain := must(recordbatch.Inflate(batches[i]))
+		plain := must(recordbatch.Inflate(partition.DecodeCommand(batches[i], raftcore.LatestSupportedVersion).Body))
 		recordbatch.SetBase(plain, int64(o.Offset), 0)
 		for _, r := range must(recordbatch.Decode(plain)) {
 			f.appendedRecords = append(f.appendedRecords, storedRecord{r, f.term, f.nowMillis})
@@ -223,5 +223,5 @@ func (f *fixture) expectRecords(want string) {
 }
 
 func encodeCommand(c partition.Command) []byte {
-	return c.AppendTo(nil, raftcore.LatestSupportedVersion)
+	return c.AppendTo(nil)
 }

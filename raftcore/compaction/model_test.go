@@ -101,7 +101,7 @@ func (m *model) appendWithOffsetGaps() {
 	}))
 	base := m.machine.Summary().HighWatermark + raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2)))
 	c := partition.NewAppend(b, partition.AppendOptions{KeepOffsets: true, BaseOffset: base})
-	m.appendBatches(c.AppendTo(nil, raftcore.Version8)) // the model takes bare batches
+	m.appendBatches(c.AppendTo(nil))
 }
 
 // truncate deletes records by offset, age or size.

@@ -14,10 +14,6 @@ import (
 // Raft term. It holds the live members, the pending requests and their timers. None of this is
 // replicated: the next leader rebuilds it from the StateMachine.
 type Coordinator struct {
-	// ExpiresUnreadTopics lets ExpireOffsets delete offsets of groups with members. It requires
-	// raftcore.FeatureIdleExpiry, because a rollback could not bring them back.
-	ExpiresUnreadTopics bool
-
 	timerQueue
 	stateMachine  *StateMachine
 	term          uint64

@@ -90,7 +90,7 @@ func (s *storedGroup) findLastUse(byTopic map[uint64]int64, undeletedAt func(top
 // themselves may commit only the topics that get records.
 func (c *Coordinator) hasStoppedReading(group string, topicID uint64) bool {
 	topic, exists := c.currentTopics().ByID(topicID)
-	if !exists || !c.ExpiresUnreadTopics {
+	if !exists {
 		return false
 	}
 

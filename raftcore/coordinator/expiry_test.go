@@ -62,9 +62,5 @@ func TestExpiryRemovesTopicsThatAreNotRead(t *testing.T) {
 	r.wantError(r.commit(nonMemberOf("flink"), 1, 1, ""), nil)
 	r.leave(stopped)
 	r.expire(2000)
-	r.wantOffsets("flink/1", "flink/2", "running/1", "running/2", "stopped/1", "stopped/2")
-
-	r.coordinator.ExpiresUnreadTopics = true
-	r.expire(1)
 	r.wantOffsets("flink/1", "flink/2", "running/1", "stopped/1", "stopped/2")
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // Replica reports whether a replica is in sync: it is caught up, and its disk accepts entries. disk
@@ -23,11 +22,7 @@ func CaughtUp(leader, replica *multiraftv1.ReplicaStatus) bool {
 // NeedsSnapshot reports whether the leader has discarded entries that a running replica lacks.
 func NeedsSnapshot(leader, replica *multiraftv1.ReplicaStatus) bool {
 	// The two statuses are from different moments, so under load their indexes alone can mislead.
-	// They must suffice for a leader of an earlier build, which may not list the replica as
-	// lagging.
-	mayBeEarlierBuild := !raftcore.Version(leader.GetVersion()).Has(raftcore.FeatureEarlyTruncation)
-
-	return replica.GetLastIndex()+1 < leader.GetFirstIndex() && (mayBeEarlierBuild || isLagging(leader, replica))
+	return replica.GetLastIndex()+1 < leader.GetFirstIndex() && isLagging(leader, replica)
 }
 
 // BothLackSpace reports whether a running voter may stand in for a stopping one without being in

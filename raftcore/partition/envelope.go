@@ -2,7 +2,7 @@ package partition
 
 import "github.com/multiraftd/multiraftd/raftcore"
 
-// envelopeMarker is the first byte of an envelope. No payload from appendLegacy starts with it.
+// envelopeMarker is the first byte of an envelope. Since envelopes exist, no legacy payload starts with it.
 //
 // The cluster version alone does not identify the form, because an entry is applied with the highest
 // version in the log so far. The marker alone does not either, because an old log may hold a batch
@@ -11,20 +11,13 @@ const envelopeMarker = 'E'
 
 const envelopeHeaderBytesMax = 2 + appendOptionsBytesMax
 
-// AppendTo appends c to dst, encoded for a Raft entry of cluster version v.
-func (c Command) AppendTo(dst []byte, v raftcore.Version) []byte {
-	if !v.Has(raftcore.FeatureCommandEnvelope) {
-		return c.appendLegacy(dst)
-	}
+// AppendTo appends c to dst, in an envelope.
+func (c Command) AppendTo(dst []byte) []byte {
 	return append(c.appendEnvelopeHeader(dst), c.Body...)
 }
 
 // EncodedSize returns the number of bytes that AppendTo appends.
-func (c Command) EncodedSize(v raftcore.Version) int {
-	if !v.Has(raftcore.FeatureCommandEnvelope) {
-		return c.Size()
-	}
-
+func (c Command) EncodedSize() int {
 	var header [envelopeHeaderBytesMax]byte
 	return len(c.appendEnvelopeHeader(header[:0])) + len(c.Body)
 }

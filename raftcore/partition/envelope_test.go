@@ -41,8 +41,11 @@ var storedCommands = []struct {
 
 func TestCommandStoredBytes(t *testing.T) {
 	check := func(c Command, v raftcore.Version, want string) {
-		if got := c.AppendTo(nil, v); string(got) != want || c.EncodedSize(v) != len(want) {
-			t.Errorf("AppendTo(%+v, version %d) = %q with size %d, want %q", c, v, got, c.EncodedSize(v), want)
+		if got := c.appendAt(nil, v); string(got) != want {
+			t.Errorf("%+v at version %d = %q, want %q", c, v, got, want)
+		}
+		if got := c.EncodedSize(); v == envelopeVersion && got != len(want) {
+			t.Errorf("EncodedSize(%+v) = %d, want %d", c, got, len(want))
 		}
 		if got := DecodeCommand([]byte(want), envelopeVersion); !reflect.DeepEqual(got, c) {
 			t.Errorf("DecodeCommand(%q) = %+v, want %+v", want, got, c)
@@ -87,8 +90,8 @@ func TestEnvelopeDoesNotAllocate(t *testing.T) {
 
 	for _, v := range []raftcore.Version{legacyVersion, envelopeVersion} {
 		allocs := testing.AllocsPerRun(10, func() {
-			payload := c.AppendTo(buf, v)
-			if got := DecodeCommand(payload, v); &got.Body[0] != &payload[c.EncodedSize(v)-len(c.Body)] {
+			payload := c.appendAt(buf, v)
+			if got := DecodeCommand(payload, v); &got.Body[0] != &payload[len(payload)-len(c.Body)] {
 				t.Errorf("DecodeCommand(version %d) returned a copy, want the batch in the payload", v)
 			}
 		})
@@ -105,13 +108,13 @@ func FuzzEnvelope(f *testing.F) {
 		f.Add([]byte(s.legacy))
 
 		c := NewAppend(producerBatch(2, 0, 2), s.command.Options)
-		f.Add(c.AppendTo(nil, envelopeVersion))
-		f.Add(c.AppendTo(nil, legacyVersion))
+		f.Add(c.appendAt(nil, envelopeVersion))
+		f.Add(c.appendAt(nil, legacyVersion))
 	}
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, v := range []raftcore.Version{legacyVersion, envelopeVersion} {
-			got := DecodeCommand(NewAppend(data, AppendOptions{}).AppendTo(nil, v), envelopeVersion)
+			got := DecodeCommand(NewAppend(data, AppendOptions{}).appendAt(nil, v), envelopeVersion)
 			if o := got.Options; got.Kind != KindAppend || o.KeepOffsets || o.IsRetry || o.OldestUnacked {
 				t.Fatalf("client batch %x at version %d decodes as %+v, want an ordinary append", data, v, got)
 			}
@@ -119,7 +122,7 @@ func FuzzEnvelope(f *testing.F) {
 
 		c := DecodeCommand(data, envelopeVersion)
 		if c.Kind != KindNone && bytes.HasPrefix(data, []byte{envelopeMarker}) {
-			if got := c.AppendTo(nil, envelopeVersion); !bytes.Equal(got, data) {
+			if got := c.appendAt(nil, envelopeVersion); !bytes.Equal(got, data) {
 				t.Fatalf("envelope %x re-encodes as %x, want the same bytes", data, got)
 			}
 		}
@@ -153,8 +156,8 @@ func TestCommandFormsAreEquivalent(t *testing.T) {
 			var legacyPayloads, mixedPayloads [][]byte
 			for range rapid.IntRange(1, 3).Draw(t, "commands") {
 				c := drawCommand(t, legacy)
-				legacyPayloads = append(legacyPayloads, c.AppendTo(nil, legacyVersion))
-				mixedPayloads = append(mixedPayloads, c.AppendTo(nil, form))
+				legacyPayloads = append(legacyPayloads, c.appendAt(nil, legacyVersion))
+				mixedPayloads = append(mixedPayloads, c.appendAt(nil, form))
 			}
 
 			want := legacy.applyRaftEntry(now, legacyPayloads...)

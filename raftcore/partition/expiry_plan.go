@@ -19,8 +19,6 @@ type ExpiryInput struct {
 	ExpiryMillis int64
 	// IsMemoryShort expires an eighth of the sessions, if that many are idle.
 	IsMemoryShort bool
-	// ClusterVersion is the version that the command's entry will have.
-	ClusterVersion raftcore.Version
 }
 
 // ProducerIdleMillis returns how long a producer must be idle before its session may expire. For
@@ -45,8 +43,7 @@ func (m *StateMachine) BuildProducerExpiry(in ExpiryInput) (ProducerExpiry, bool
 
 	// The margin makes sure that the command finds the transactions expired, by its entry's time.
 	const clockMarginMillis = 60_000
-	hasExpiredTransactions := in.ClusterVersion.Has(raftcore.FeatureIdleExpiry) &&
-		m.transactions.HasExpired(in.NowMillis-clockMarginMillis)
+	hasExpiredTransactions := m.transactions.HasExpired(in.NowMillis - clockMarginMillis)
 
 	oldest := m.producerSessions.leastRecentlyUsed()
 	if oldest == nil || m.HasExpiredSessions() {

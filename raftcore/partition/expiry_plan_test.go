@@ -10,7 +10,6 @@ import (
 // expireUntilDone applies the commands that a leader would propose, and returns their number.
 func (w *fixture) expireUntilDone(in ExpiryInput) (commands int) {
 	w.t.Helper()
-	in.ClusterVersion = w.clusterVersion
 	for ; commands < 1000; commands++ {
 		f, ok := w.machine.BuildProducerExpiry(in)
 		if !ok {

@@ -5,8 +5,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// This file has the form of commands from before raftcore.FeatureCommandEnvelope. Earlier releases
-// read and write it, so it gets no new commands or options.
+// This file has the form of commands from before raftcore.FeatureCommandEnvelope. Stored entries
+// keep that form forever, but no new entry has it.
 
 // A control command is one of these prefixes, followed by its body. A record batch is never mistaken
 // for one. The first three commands are shorter than a batch header, and the other prefixes lack a
@@ -40,40 +40,6 @@ func legacyPrefix(k Kind) string {
 		return ""
 	}
 	return legacyPrefixes[k]
-}
-
-// appendLegacy appends c.Size() bytes to dst.
-func (c Command) appendLegacy(dst []byte) []byte {
-	if prefix := legacyPrefix(c.Kind); prefix != "" {
-		return append(append(dst, prefix...), c.Body...)
-	}
-
-	dst = append(dst, c.Body...)
-	batch := dst[len(dst)-len(c.Body):]
-	o := &c.Options
-
-	info, err := recordbatch.ParseStoredHeader(batch)
-	if c.Kind != KindAppend || err != nil || o.IsConditional || o.KeepOffsets && !o.hasValidBaseOffset() {
-		// These bytes could be decoded as a different command. Zeros get the verdict Invalid.
-		clear(batch)
-		return dst
-	}
-
-	switch {
-	case o.KeepOffsets:
-		recordbatch.SetBase(batch, int64(o.BaseOffset), keepOffsetsLeaderEpoch)
-	case o.IsRetry:
-		recordbatch.SetBase(batch, ^int64(o.EarliestOffset), 0)
-	case o.OldestUnacked:
-		recordbatch.SetBase(batch, oldestUnackedBaseOffset, 0)
-	case info.BaseOffset != 0 || info.LeaderEpoch == keepOffsetsLeaderEpoch:
-		recordbatch.SetBase(batch, 0, 0) // the sender's values must not be decoded as options
-	}
-
-	if o.LogAppendTime {
-		recordbatch.SetLogAppendTime(batch, recordbatch.NoTimestamp)
-	}
-	return dst
 }
 
 // decodeLegacy treats every payload that is not a control command as an append.

@@ -52,7 +52,7 @@ func TestLegacyAppendMatchesVersion8(t *testing.T) {
 			want = markAsRetry(want, o.EarliestOffset)
 		}
 
-		if got := NewAppend(producerBatch(1, 0, 2), o).AppendTo(nil, raftcore.Version8); !bytes.Equal(got, want) {
+		if got := NewAppend(producerBatch(1, 0, 2), o).appendAt(nil, raftcore.Version8); !bytes.Equal(got, want) {
 			t.Errorf("AppendTo(%+v) = %x, want %x", o, got, want)
 		}
 	}
@@ -68,6 +68,48 @@ func TestLegacyBatchWithEnvelopeMarker(t *testing.T) {
 
 	w.clusterVersion = raftcore.Version9
 	next := NewAppend(nonIdempotentBatch(1), AppendOptions{})
-	expectOutcomes(t, w.applyRaftEntry(2, next.AppendTo(nil, w.clusterVersion)), "accepted 2")
+	expectOutcomes(t, w.applyRaftEntry(2, next.appendAt(nil, w.clusterVersion)), "accepted 2")
 	w.wantOffsets(0, 0, 1, 2)
+}
+
+// appendLegacy appends c to dst as the releases without envelopes stored it.
+func (c Command) appendLegacy(dst []byte) []byte {
+	if prefix := legacyPrefix(c.Kind); prefix != "" {
+		return append(append(dst, prefix...), c.Body...)
+	}
+
+	dst = append(dst, c.Body...)
+	batch := dst[len(dst)-len(c.Body):]
+	o := &c.Options
+
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if c.Kind != KindAppend || err != nil || o.IsConditional || o.KeepOffsets && !o.hasValidBaseOffset() {
+		// These bytes could be decoded as a different command. Zeros get the verdict Invalid.
+		clear(batch)
+		return dst
+	}
+
+	switch {
+	case o.KeepOffsets:
+		recordbatch.SetBase(batch, int64(o.BaseOffset), keepOffsetsLeaderEpoch)
+	case o.IsRetry:
+		recordbatch.SetBase(batch, ^int64(o.EarliestOffset), 0)
+	case o.OldestUnacked:
+		recordbatch.SetBase(batch, oldestUnackedBaseOffset, 0)
+	case info.BaseOffset != 0 || info.LeaderEpoch == keepOffsetsLeaderEpoch:
+		recordbatch.SetBase(batch, 0, 0) // the sender's values must not be decoded as options
+	}
+
+	if o.LogAppendTime {
+		recordbatch.SetLogAppendTime(batch, recordbatch.NoTimestamp)
+	}
+	return dst
+}
+
+// appendAt appends c to dst in the form that cluster version v stored.
+func (c Command) appendAt(dst []byte, v raftcore.Version) []byte {
+	if !v.Has(raftcore.FeatureCommandEnvelope) {
+		return c.appendLegacy(dst)
+	}
+	return c.AppendTo(dst)
 }

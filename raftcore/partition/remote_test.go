@@ -62,7 +62,7 @@ func (w *tieredFixture) upload(r LocalRetention, after raftcore.Offset, now int6
 
 // applyCommand also deletes the Raft entries that the command makes deletable.
 func (w *tieredFixture) applyCommand(now int64, c Command) raftcore.Outcome {
-	outcome := w.applyRaftEntry(now, c.AppendTo(nil, w.clusterVersion))[0]
+	outcome := w.applyRaftEntry(now, c.appendAt(nil, w.clusterVersion))[0]
 	maps.DeleteFunc(w.raftEntryData, func(i raftcore.Index, _ []byte) bool { return i <= w.machine.Discarded() })
 	return outcome
 }

@@ -53,7 +53,7 @@ func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byt
 		if err == nil {
 			var c Command
 			c, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
-			payload = c.AppendTo(nil, w.clusterVersion)
+			payload = c.appendAt(nil, w.clusterVersion)
 		}
 		return err
 	})

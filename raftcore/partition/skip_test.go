@@ -20,7 +20,7 @@ func conditionalAppend(batch []byte, expected raftcore.Offset) Command {
 func (w *fixture) applyInOneEntry(commands ...Command) []raftcore.Outcome {
 	var payloads [][]byte
 	for _, c := range commands {
-		payloads = append(payloads, c.AppendTo(nil, w.clusterVersion))
+		payloads = append(payloads, c.appendAt(nil, w.clusterVersion))
 	}
 	return w.applyRaftEntry(500, payloads...)
 }

@@ -70,13 +70,7 @@ func (d *recoveryPlanner) predictAborts(newestMetadata *Report) {
 		return
 	}
 
-	for _, r := range d.reports {
-		if r.Transactions == nil {
-			d.plan.NodesWithOldReport = append(d.plan.NodesWithOldReport, Node{ID: r.Node})
-		}
-	}
-
-	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.transactions().DeletedPartitions)
+	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.Transactions.DeletedPartitions)
 	for i := len(newestMetadata.Metadata.Partitions); i < len(partitions); i++ {
 		partitions[i].IsDeleted = true
 	}
@@ -114,11 +108,6 @@ func compareTransactionKeys(a, b TransactionKey) int {
 	)
 }
 
-// transactions returns r.Transactions, or an empty list for a report of an earlier release.
-func (r *Report) transactions() *TransactionReport {
-	return cmp.Or(r.Transactions, &TransactionReport{})
-}
-
 // possibleLeaders returns the transaction reports of the nodes whose log Raft group g can continue
 // from after the recovery.
 func (d *recoveryPlanner) possibleLeaders(g raftcore.GroupID) (reports []*TransactionReport) {
@@ -127,7 +116,7 @@ func (d *recoveryPlanner) possibleLeaders(g raftcore.GroupID) (reports []*Transa
 
 	for _, r := range d.replicasByGroup[g] {
 		if r.node == newest.node || !isRecovered && d.canWinElection(r.Replica) {
-			reports = append(reports, d.reportOf(r.node).transactions())
+			reports = append(reports, d.reportOf(r.node).Transactions)
 		}
 	}
 	return reports

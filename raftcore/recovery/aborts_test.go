@@ -25,14 +25,14 @@ func diskWithTransactionInTail(t *testing.T, hasMarker bool) *testDisk {
 			Result:   result,
 		})
 		testkit.Must(t, err)
-		return c.AppendTo(nil, raftcore.Version8)
+		return c.AppendTo(nil)
 	}
 
 	batch, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 1}, make([]recordbatch.Record, 2))
 	testkit.Must(t, err)
 	recordbatch.SetTransactional(batch, true)
 
-	entry := raftcore.Entry{Version: raftcore.Version8, Payloads: [][]byte{command(transaction.NotEnded), batch}}
+	entry := raftcore.Entry{Version: raftcore.Version9, Payloads: [][]byte{command(transaction.NotEnded), batch}}
 	if hasMarker {
 		entry.Payloads = append(entry.Payloads, command(transaction.Committed))
 	}
@@ -55,21 +55,6 @@ func TestAbortsIncludeUnappliedTail(t *testing.T) {
 	got = mustBuildPlan(t, nil, diskWithTransactionInTail(t, true).buildReport()).AbortedTransactions
 	if len(got) != 0 {
 		t.Errorf("aborts with a commit marker = %+v, want none", got)
-	}
-}
-
-func TestOldReportKeepsRecoveryNumber(t *testing.T) {
-	report := diskWithTransactionInTail(t, false).buildReport()
-	current := mustBuildPlan(t, nil, report)
-
-	report.Transactions = nil
-	old := mustBuildPlan(t, nil, report)
-
-	if old.RecoveryNumber != current.RecoveryNumber {
-		t.Errorf("recovery number of an old report = %v, want %v", old.RecoveryNumber, current.RecoveryNumber)
-	}
-	if len(old.NodesWithOldReport) != 1 || len(current.NodesWithOldReport) != 0 {
-		t.Errorf("old reports = %v and %v, want node 1 and none", old.NodesWithOldReport, current.NodesWithOldReport)
 	}
 }
 

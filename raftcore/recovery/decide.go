@@ -51,9 +51,6 @@ type Plan struct {
 	ConsumerOffsetResets []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
 	// AbortedTransactions is sorted by transactional ID.
 	AbortedTransactions []AbortedTransaction
-	// NodesWithOldReport lists the nodes whose reports come from an earlier release and omit the
-	// transactions. If there is one, AbortedTransactions and IntactEndOffset may be wrong.
-	NodesWithOldReport []Node
 	// NodesWithLostTail lists the surviving nodes that have lost fsynced writes.
 	NodesWithLostTail []Node
 	// undoneCount is the highest Report.UndoneCount. The plan skips the numbers, terms and IDs of those recoveries.
@@ -183,7 +180,6 @@ func (d *recoveryPlanner) validateReports() error {
 	}
 
 	first := d.reports[0]
-	hasLostWrites := slices.ContainsFunc(d.reports, (*Report).hasLostWrites)
 	for i, r := range d.reports {
 		switch {
 		case r.FormatVersion < reportFormatVersion || r.FormatVersion > lostWritesFormatVersion:
@@ -200,9 +196,9 @@ func (d *recoveryPlanner) validateReports() error {
 				"(a report that was replaced is kept with the suffix .original). If that node did not take part, "+
 				"treat it as lost",
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
-		case hasLostWrites && r.BuildVersion == 0:
-			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover after "+
-				"missing writes or an undo: use this release on all nodes, and write that report again. "+
+		case r.BuildVersion < raftcore.OldestRunningVersion || r.Transactions == nil:
+			return fmt.Errorf("%w: the report of node %d is from a release that is too old: "+
+				"use this release on all nodes, and write that report again. "+
 				"If a node has already applied this recovery, undo it there first (see docs/disaster-recovery.md)",
 				ErrInvalidReports, r.Node)
 		case i > 0 && r.Node == d.reports[i-1].Node:
@@ -507,10 +503,9 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 // assignRecoveryNumber sets the plan's RecoveryNumber, which identifies this recovery. It includes
 // a hash of the reports and the lost nodes, so nodes with the same inputs get the same number.
 func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
-	// A node of an earlier release must compute the same number.
 	reports := make([]Report, len(d.reports))
 	for i, r := range d.reports {
-		reports[i] = r.withoutNewFields()
+		reports[i] = r.hashedFields()
 	}
 
 	inputs, err := json.Marshal(struct {

@@ -49,4 +49,3 @@ func (p *Plan) deleteDiscardedReplicas(self store.Node, b *store.Batch) {
 func (p *Plan) RecoversDeletedTopics() bool {
 	return slices.ContainsFunc(p.GroupRecoveries, func(g GroupRecovery) bool { return g.IsDeleted })
 }
-

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/proto/lineage"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -71,15 +72,17 @@ func TestLostTailRecoversDeletedTopics(t *testing.T) {
 	}
 }
 
-func TestLostWritesNeedCurrentReports(t *testing.T) {
-	damaged, undone, old := newReport(1), newReport(1), newReport(2)
-	damaged.SetLostWrites(true, 0)
-	undone.SetLostWrites(false, 1)
-	old.BuildVersion = 0
+func TestPlanAcceptsOnlyRecentReports(t *testing.T) {
+	r := newReport(1, newReplica(1, 4, 9, 0, 0))
+	want := mustBuildPlan(t, nil, r).RecoveryNumber
 
-	for _, r := range []*Report{damaged, undone} {
-		if _, err := BuildPlan([]*Report{r, old}, nil); !errors.Is(err, ErrInvalidReports) {
-			t.Errorf("BuildPlan(%+v and a report of an earlier release) = %v, want ErrInvalidReports", r, err)
-		}
+	r.BuildVersion = raftcore.OldestRunningVersion
+	if got := mustBuildPlan(t, nil, r).RecoveryNumber; got != want {
+		t.Errorf("recovery number with a report of the previous release = %v, want %v", got, want)
+	}
+
+	r.BuildVersion--
+	if _, err := BuildPlan([]*Report{r}, nil); !errors.Is(err, ErrInvalidReports) {
+		t.Errorf("BuildPlan(a report of an older release) = %v, want ErrInvalidReports", err)
 	}
 }

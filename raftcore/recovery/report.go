@@ -23,16 +23,14 @@ type Report struct {
 	// because they may be beyond the end of their partition's surviving log. It omits an offset if
 	// this node's replica of the partition has committed records up to that offset.
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
-	// BuildVersion is the highest cluster version that the report's writer supports, or 0 before version 10.
-	BuildVersion raftcore.Version `json:"build_version,omitempty"`
-	// Transactions is nil in a report of a release before 0.4.0.
+	// BuildVersion is the highest cluster version that the report's writer supports.
+	BuildVersion raftcore.Version   `json:"build_version,omitempty"`
 	Transactions *TransactionReport `json:"transactions,omitempty"`
 	// HasLostTail is true if the store's most recent fsynced writes are missing.
 	HasLostTail bool `json:"lost_tail,omitempty"`
 	// UndoneCount is the number of later recoveries that the node has run with, and that were undone.
-	UndoneCount uint64 `json:"undone,omitempty"`
-	// Deleted is empty if BuildVersion is 0.
-	Deleted DeletedTopics `json:"deleted,omitzero"`
+	UndoneCount uint64        `json:"undone,omitempty"`
+	Deleted     DeletedTopics `json:"deleted,omitzero"`
 }
 
 // DeletedTopics describes the topics that can still be undeleted.
@@ -51,8 +49,9 @@ func (r *Report) SetLostWrites(hasLostTail bool, undoneCount uint64) {
 
 func (r *Report) hasLostWrites() bool { return r.HasLostTail || r.UndoneCount > 0 }
 
-// withoutNewFields returns r as a release before 0.4.0 would have written it for the same store.
-func (r Report) withoutNewFields() Report {
+// hashedFields returns the part of r that determines the recovery number. It must not change, because
+// the nodes of one recovery can run two releases.
+func (r Report) hashedFields() Report {
 	r.BuildVersion, r.Transactions, r.Deleted, r.UndoneCount = 0, nil, DeletedTopics{}, 0
 	return r
 }

@@ -20,7 +20,7 @@ const (
 	opMoveDead  operation = 7  // finishes dead offsets that the dead-letter topic has stored
 	opSkipDead  operation = 8  // finishes dead offsets that hold no record
 	opLimitDead operation = 9  // drops the first dead ranges; only earlier releases propose it
-	opCapDelays operation = 10 // lowers all later retry times to RetryMillis
+	opCapDelays operation = 10 // lowers all later retry times to RetryMillis; only in old logs
 
 	// These require raftcore.FeatureQueueControl.
 	opCapSomeDelays operation = 11 // like opCapDelays, for at most cappedRangesMax ranges

@@ -29,7 +29,7 @@ type fixture struct {
 	isConfirmed  bool
 	notified     int
 
-	isVersion9, isTransferring bool
+	isTransferring bool
 
 	delaysSearch bool
 	finishSearch func(raftcore.Offset, error)
@@ -68,8 +68,7 @@ func (f *fixture) ReadableEnd(bool) raftcore.Offset { return f.log.End }
 func (f *fixture) WallMillis() int64                { return f.wall }
 func (f *fixture) SteadyMillis() int64              { return f.steady }
 
-func (f *fixture) HasQueueControl() bool { return !f.isVersion9 }
-func (f *fixture) IsTransferring() bool  { return f.isTransferring }
+func (f *fixture) IsTransferring() bool { return f.isTransferring }
 
 func (f *fixture) FindOffsetAtTime(_ int64, done func(raftcore.Offset, error)) {
 	f.finishSearch = done

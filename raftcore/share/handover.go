@@ -50,10 +50,6 @@ func (g *groupLeader) inheritLocks() {
 // when a leadership transfer begins. Kafka consumers drop their records when the leader changes, so
 // their locks are not sent.
 func (l *Leader) HandOver() (hasProposed bool) {
-	if !l.host.HasQueueControl() {
-		return false
-	}
-
 	var e commandEncoder
 	send := func() {
 		if len(e.body) > 0 {

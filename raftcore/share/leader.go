@@ -18,8 +18,6 @@ type Host interface {
 	// subscription.
 	ConfirmSubscription(id uint64) bool
 
-	// HasQueueControl reports whether the cluster version has raftcore.FeatureQueueControl.
-	HasQueueControl() bool
 	// IsTransferring reports whether a leadership transfer is in progress. See Leader.HandOver.
 	IsTransferring() bool
 

@@ -41,9 +41,9 @@ func (r *AcknowledgeReceipt) serve(g *groupLeader) {
 }
 
 // isUsed reports whether a ticket's own worker has reported a failure of r. The failure of another
-// worker does not overrule a success, if the cluster version can tell the two apart.
+// worker does not overrule a success.
 func (g *groupLeader) isUsed(t Ticket, r Range) bool {
-	return r.fence > t.Index && (r.failedBy == t.id() || !g.host.HasQueueControl())
+	return r.fence > t.Index && r.failedBy == t.id()
 }
 
 func (g *groupLeader) acknowledge(acks []Acknowledgement, f Failure, isOwn func(*hold) bool, reply func(error)) {
@@ -109,7 +109,7 @@ func (g *groupLeader) changeFor(h *hold, action Action, f Failure, nowMillis int
 	case delay > 0:
 		c.RetryMillis = max(0, nowMillis+delay)
 	}
-	if !h.hasReceipts || !g.host.HasQueueControl() {
+	if !h.hasReceipts {
 		return c
 	}
 

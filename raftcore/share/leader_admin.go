@@ -94,13 +94,13 @@ func (r *Restore) serve(g *groupLeader) {
 
 // withValidDetails applies the limits of reasons and chosen delays to a restored range.
 func (g *groupLeader) withValidDetails(r Range, deadRanges int) Range {
-	r.IsScheduled = r.IsScheduled && r.Cause == NotDead && g.host.HasQueueControl()
+	r.IsScheduled = r.IsScheduled && r.Cause == NotDead
 	if r.IsScheduled {
 		r.RetryMillis = min(r.RetryMillis, max(0, g.host.WallMillis()+DelayMillisMax))
 	}
 
 	r.Reason = CleanReason(r.Reason)
-	if r.Cause == NotDead || deadRanges >= rangesWithReasonMax || !g.host.HasQueueControl() {
+	if r.Cause == NotDead || deadRanges >= rangesWithReasonMax {
 		r.Reason = ""
 	}
 	return r

@@ -43,16 +43,13 @@ func TestLeaderFirstCloseCountsOneAttempt(t *testing.T) {
 
 func TestLeaderAcceptOverrulesOtherFailure(t *testing.T) {
 	for _, action := range []Action{Release, Reject} {
-		for isVersion9, want := range map[bool]error{false: nil, true: ErrReceiptUsed} {
-			f := newFixture(t, 1)
-			f.isVersion9 = isVersion9
-			slow := f.fetch(1, 1)
-			f.failOver()
+		f := newFixture(t, 1)
+		slow := f.fetch(1, 1)
+		f.failOver()
 
-			f.want(f.useReceipt(f.fetch(2, 1), action), nil)
-			f.want(f.useReceipt(slow, Accept), want)
-			f.want(len(f.describe().Ranges) == 0, want == nil)
-		}
+		f.want(f.useReceipt(f.fetch(2, 1), action), nil)
+		f.want(f.useReceipt(slow, Accept), nil)
+		f.want(len(f.describe().Ranges), 0)
 	}
 }
 

@@ -24,10 +24,8 @@ func (r *Reserve) serve(g *groupLeader) {
 	if r.RecordsMax <= 0 {
 		res.Deliveries = nil
 	}
-	if g.host.HasQueueControl() {
-		res.NowMillis = now
-	}
 
+	res.NowMillis = now
 	res.Ticket = g.newTicket()
 	slices.SortFunc(res.Deliveries, func(a, b Delivery) int { return cmp.Compare(a.First, b.First) })
 	if r.IsProbe {
@@ -175,13 +173,8 @@ func (g *groupLeader) capDelays(nowMillis int64) {
 		return
 	}
 
-	op := opCapDelays
-	if g.host.HasQueueControl() {
-		op = opCapSomeDelays
-	}
-
 	g.isCappingDelays = true
-	g.write([]change{{op: op, Range: Range{RetryMillis: limit}}}, func(err error) {
+	g.write([]change{{op: opCapSomeDelays, Range: Range{RetryMillis: limit}}}, func(err error) {
 		g.isCappingDelays = false
 		if err == nil {
 			g.notifyAvailable()
@@ -203,15 +196,10 @@ func (r *Settle) serve(g *groupLeader) {
 	}
 
 	// A gap can reach far beyond the reservation. Other holds in it end by themselves.
-	skip := opSkip
-	if g.host.HasQueueControl() {
-		skip = opSkipAndCount
-	}
-
 	var changes []change
 	for _, empty := range r.Empty {
 		for free := range g.holds.free(empty) {
-			changes = appendChange(changes, changeOf(skip, free))
+			changes = appendChange(changes, changeOf(opSkipAndCount, free))
 		}
 	}
 

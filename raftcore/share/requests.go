@@ -124,8 +124,7 @@ type AcknowledgeReceipt struct {
 	Reply func(error)
 }
 
-// Failure holds the details of an action other than Accept and Renew. Both are optional, and are
-// ignored without raftcore.FeatureQueueControl.
+// Failure holds the details of an action other than Accept and Renew. Both are optional.
 type Failure struct {
 	DelayMillis *int64 // replaces the backoff
 	Reason      string

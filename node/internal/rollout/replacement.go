@@ -234,8 +234,8 @@ func (v *PlacementView) describeLostNode(n raftcore.NodeID, lost *lostReplicas) 
 func (v *PlacementView) rebuildAdvice(n raftcore.NodeID) string {
 	node, _ := v.Meta.Node(n)
 	isUp := func(id raftcore.NodeID) bool { return !v.isLost(id) }
-	startsAtOnce := v.Meta.Successor(n, isUp) != nil && v.Meta.AllReplaceAtOnce(isUp)
-	if v.isRemoved(n) || node.GetState() == metav1.NodeState_NODE_STATE_DRAINING || startsAtOnce {
+	isReplaced := v.Meta.Successor(n, isUp) != nil
+	if v.isRemoved(n) || node.GetState() == metav1.NodeState_NODE_STATE_DRAINING || isReplaced {
 		return stalledRebuildAdvice
 	}
 

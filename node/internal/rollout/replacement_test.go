@@ -90,20 +90,3 @@ func TestNewNodeWaitsForPartitionsToGrow(t *testing.T) {
 		t.Errorf("Check() with 1 of 3 replicas = %v, want an error that counts the partition", err)
 	}
 }
-
-func TestReplacementAdviceForEarlierRelease(t *testing.T) {
-	for version, wantsRemoval := range map[raftcore.Version]bool{raftcore.Version8: true, raftcore.Version9: false} {
-		f := newMetadataFixture(t)
-		f.register(1, "node1:2", version)
-		f.register(2, "node2:2", raftcore.Version9)
-		f.register(3, "shared:2", raftcore.Version8)
-		f.createTopic(3)
-		f.register(4, "shared:2", raftcore.Version9)
-
-		err := f.check(4, 3)
-		if err == nil || strings.Contains(err.Error(), "mrctl node remove 3 --force") != wantsRemoval {
-			t.Errorf("Check() while node 1 supports version %d = %v, want advice to remove node 3: %t",
-				version, err, wantsRemoval)
-		}
-	}
-}

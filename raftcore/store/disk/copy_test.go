@@ -38,10 +38,16 @@ func (d storeDirectory) open(t *testing.T) store.KV {
 // newStoreDirectory returns a running store that has a journal and holds a=1.
 func newStoreDirectory(t *testing.T) (storeDirectory, store.KV) {
 	d := storeDirectory(t.TempDir())
-	kv := d.open(t)
+
+	// As in earlier releases, the format reaches the index before the journal exists.
+	index, err := OpenPebble(d.options())
+	must(t, err)
 	b := new(store.Batch)
 	store.PutFormatVersion(b, raftcore.FeatureJournal.Version())
-	must(t, kv.Commit(b, true))
+	must(t, index.Commit(b, true))
+	must(t, index.Close())
+
+	kv := d.open(t)
 	storetest.CommitKeyValues(t, kv, true, "a", "1")
 	return d, kv
 }
