@@ -18,9 +18,6 @@ const (
 	wordBytesMax = 80
 )
 
-// frozenSources holds the code of a release, which is kept as it was released.
-const frozenSources = "test/compat/v2/"
-
 func (fs *violationList) checkFileLength(f sourceFile) {
 	count := 0
 	for _, line := range f.lines {
@@ -36,7 +33,7 @@ func (fs *violationList) checkFileLength(f sourceFile) {
 }
 
 func (fs *violationList) checkLineLengths(fset *token.FileSet, f sourceFile) {
-	if f.generated || strings.HasPrefix(f.path, frozenSources) {
+	if f.generated {
 		return
 	}
 

@@ -36,11 +36,10 @@ type aclChecker struct {
 	highestRevisionByNode map[uint64]uint64 // highest ACL revision seen, by node ID, across restarts
 }
 
-// newACLChecker returns a checker for a third of the seeds, and nil for the others. It also
-// returns nil if the simulation tests a rolling upgrade.
+// newACLChecker returns a checker for a third of the seeds, and nil for the others.
 func newACLChecker(sim *simulation, seed uint64) *aclChecker {
 	rnd := rand.New(rand.NewPCG(seed, 16))
-	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
+	if rnd.IntN(3) > 0 {
 		return nil
 	}
 

@@ -39,10 +39,6 @@ type compactionDriver struct {
 	topic        *trackedTopic // nil until the topic's creation is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// upgradePausedUntil is the time until which a rolling upgrade pauses at cluster version 7, the
-	// last version without compaction. It is 0 until shouldPauseUpgrade has chosen that
-	// time.
-	upgradePausedUntil time.Duration
 }
 
 const keyedTopicName = "keyed"
@@ -89,12 +85,8 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	}
 
 	var config *metav1.TopicConfig
-	if s := d.generator.Settings(); sim.upgrade.rnd != nil {
-		// In a rolling upgrade the cluster starts on an old version, which has no topic settings.
-		d.model, config = compacted.NewTopic(nil, false)
-	} else {
-		d.model, config = compacted.NewTopic(&s, s.CleanupPolicy != compacted.Delete && d.rnd.IntN(8) > 0)
-	}
+	s := d.generator.Settings()
+	d.model, config = compacted.NewTopic(&s, s.CleanupPolicy != compacted.Delete && d.rnd.IntN(8) > 0)
 
 	d.topic = sim.topicAdmin.createTopicWithConfig(keyedTopicName, 1+d.rnd.IntN(4)/3, 3, config, func() {
 		for i, l := range d.topic.partitions {
@@ -283,7 +275,7 @@ func (d *compactionDriver) alterSettingsLoop() {
 
 	sim.eventLoop.scheduleAfter(time.Duration(d.rnd.Int64N(int64(5*time.Second))), d.alterSettingsLoop)
 	leader := sim.leaderOf(raftcore.MetadataGroup)
-	if leader == nil || !leader.routerCore.Version().Has(raftcore.FeatureCompaction) || d.topic.softDeleted {
+	if leader == nil || d.topic.softDeleted {
 		return
 	}
 
@@ -320,31 +312,6 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 			})
 		})
 	})
-}
-
-// shouldPauseUpgrade reports whether a rolling upgrade must pause at cluster version 7, the
-// last version without compaction. During the pause, it sets the topic's cleanup policy to
-// "compact". This tests that a policy that was set at version 7 does not start compaction, even
-// after the upgrade.
-func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
-	if d.topic == nil {
-		return false
-	}
-
-	if d.upgradePausedUntil == 0 {
-		if s, _ := d.model.LatestSettings(); s.CleanupPolicy != compacted.Compact {
-			if current == raftcore.Version7 {
-				d.alterSettings(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
-			}
-			return true
-		}
-
-		d.upgradePausedUntil = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
-		d.sim.recordFault(compactPolicySetBeforeUpgrade, "topic %d has the compact policy at cluster version 7",
-			d.topic.topicID)
-	}
-
-	return d.sim.eventLoop.now < d.upgradePausedUntil
 }
 
 // maybeRaceWithCompaction sometimes sends a request that races with a compaction in progress. The
@@ -398,7 +365,7 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 		d.appendOffsetGapsLoop(l)
 	})
 	n := sim.leaderOf(l.group)
-	if n == nil || !n.routerCore.Version().Has(raftcore.FeatureCompaction) {
+	if n == nil {
 		return
 	}
 

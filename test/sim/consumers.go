@@ -45,12 +45,11 @@ const (
 	consumersMax           = 4
 )
 
-// newConsumerGroup returns a consumer group for two thirds of the seeds, and nil for the others. It
-// also returns nil if the simulation tests a rolling upgrade.
+// newConsumerGroup returns a consumer group for two thirds of the seeds, and nil for the others.
 func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	rnd := rand.New(rand.NewPCG(seed, 13))
 	kind := rnd.IntN(3)
-	if kind > 1 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
+	if kind > 1 {
 		return nil
 	}
 

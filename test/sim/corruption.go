@@ -68,8 +68,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.jointConfigExitIndex > 0 {
 		return
 	}
-	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorruptReplica) ||
-		len(l.status(g).Voters) < 3 {
+	if l == nil || len(l.status(g).Voters) < 3 {
 		return
 	}
 

@@ -47,8 +47,7 @@ func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim := newSimulation(seed, logLine)
 	r := sweep.Result{Seed: seed}
 
-	// Skip seeds that simulate a rolling upgrade, because the old version does not support disaster
-	// recovery.
+	// Skip seeds that simulate a rolling upgrade, whose restarts would interfere with the recovery.
 	if sim.upgrade.rnd == nil {
 		sim.config.faultPhaseDuration /= 2
 		sc := &standardScenario{sim: sim}

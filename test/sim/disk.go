@@ -204,7 +204,6 @@ func (d *disk) healthy() bool {
 // Both stores must have the same contents after every restart.
 
 // seedEnablesJournal decides whether the simulated disks store Raft entries in journal files.
-// In a rolling upgrade, the journal must write nothing that the older version could not read.
 func seedEnablesJournal(seed uint64) bool { return rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0 }
 
 // The journal is the set of append-only files that hold Raft entries. These sizes are small, so

@@ -93,7 +93,6 @@ const (
 	staleCompactionCommand
 	topicFullyCompacted
 	cleanupSettingsAltered
-	compactPolicySetBeforeUpgrade
 	offsetGapBatchAppended
 	keyedPartitionFullyRead
 	recordsHeldBackByLag
@@ -139,7 +138,7 @@ var faultNames = [numFaultKinds]string{
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
 	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands",
 	"topics fully compacted",
-	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets",
+	"cleanup settings altered", "batches appended at their own offsets",
 	"compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
 	"writes pending when a drain ended", "rounds of sealing", "entries corrupted in sealed files",
@@ -170,7 +169,7 @@ var faultNames = [numFaultKinds]string{
 	"share fetches cut short", "share fetches that found empty offsets", "acknowledgements of other members rejected",
 	"acknowledgements without a lock rejected", "receipts rejected after a reset", "receipts rejected after a recovery",
 	"dead letters written", "retries of dead jobs", "checks that found deleted jobs counted", "queues reset",
-	"queues deleted", "share fetches rejected before the upgrade", "queues drained on full disks",
+	"queues deleted", "queues drained on full disks",
 	"idle periods of share fetches checked", "workers closed by a poison record", "locks used at the next leader",
 	"fetches of a broken worker", "fetches in an outage", "fetches of a prefetching worker", "stray subscriptions",
 	"fetches at the limit of ranges", "retries before a new record", "locks renewed after a planned transfer",

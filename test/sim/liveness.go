@@ -256,7 +256,7 @@ func needsFiveCoordinatorReplicas(meta *metadata.State) bool {
 		}
 	}
 
-	return usableNodes >= 5 && meta.Version().Has(raftcore.FeatureFiveCoordinatorReplicas) &&
+	return usableNodes >= 5 &&
 		slices.ContainsFunc(meta.Topics(), func(t *metav1.Topic) bool { return t.GetReplicas() >= 5 })
 }
 

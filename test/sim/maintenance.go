@@ -50,11 +50,7 @@ func newMaintenanceScenario(seed uint64, logLine func(string)) *maintenanceScena
 	sim.limits.lowDiskAppendBytesMax = commitProbeBytes - 1
 	sim.wrongClockFault.rnd = rnd
 
-	// Before an upgrade is finalized, only the proposer can refuse a removal.
 	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
-	if rnd.IntN(3) == 0 {
-		sim.upgrade.initialVersion = raftcore.Version8
-	}
 
 	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
 	sim.joinAndDrainDriver.replaceDeadNodeAfterTicks = 0

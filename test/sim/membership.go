@@ -293,8 +293,7 @@ func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic)
 	if sim.joinAndDrainDriver.willDrainNode {
 		maxReplicas--
 	}
-	if r.topicID == 0 || r.deletionRequested || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 ||
-		!l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+	if r.topicID == 0 || r.deletionRequested || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 {
 		return
 	}
 

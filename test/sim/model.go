@@ -263,6 +263,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1)
 		if err == nil {
 			applied := m.apply(at, data)
+			sim.upgrade.onEntryApplied(s.Group, applied)
 			sim.compaction.onEntryApplied(n, s.Group, applied)
 			sim.outcomeChecker.onEntryApplied(s.Group, m.stateMachine, applied)
 			sim.transactions.onEntryApplied(s.Group, applied)

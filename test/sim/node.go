@@ -98,7 +98,7 @@ func newNode(sim *simulation, id uint64) *node {
 	b := new(store.Batch)
 	store.PutNodeRecord(b, store.Node{
 		Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED,
-		Format: sim.upgrade.storeFormat(),
+		Format: uint32(sim.upgrade.initialVersion),
 	})
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(id), Members: members})
 	if err := n.memStore.Commit(b, true); err != nil {
@@ -129,15 +129,11 @@ func (n *node) hasFailedReplica() bool {
 	return false
 }
 
-// applySimulationConfig sets the simulation's limits in c. If the node runs the old build of a
-// rolling upgrade, it also selects that build's state machines.
+// applySimulationConfig sets the simulation's limits in c.
 func (n *node) applySimulationConfig(c *dispatch.Config) {
 	sim := n.sim
 	l := &sim.limits
 	s := &sim.config.snapshots
-	if n.runsOldBuild {
-		c.OpenMachine = n.openOldBuildStateMachine
-	}
 
 	c.Props = append(c.Props, actor.WithReceiverMiddleware(n.disk.meterActor))
 	c.WriterProps = append(c.WriterProps, actor.WithSenderMiddleware(n.disk.observeCommittedWrites))
@@ -238,7 +234,7 @@ func (n *node) start() {
 	n.durabilityChecker.checkStartNumberIncreases(self)
 	n.storedIdentity = self
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
-	n.sim.logf("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.runsOldBuild)
+	n.sim.logf("node %d starts, for the %d. time; as the previous build: %v", n.id, self.Start, n.runsOldBuild)
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV:             n.disk,
 		Sender:         invariantCheckingSender{n, n.incarnation},

@@ -136,7 +136,7 @@ func (p *producer) addBatch() {
 // compacted.
 func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([]byte, error) {
 	if p.partition.compactionModel != nil {
-		return p.sim.compaction.generator.Batch(session, values, p.sim.upgrade.rnd == nil)
+		return p.sim.compaction.generator.Batch(session, values, true)
 	}
 
 	var padding []byte
@@ -371,10 +371,6 @@ func (p *producer) pauseAfterFailure(b *recordBatch, res *actors.ProposeResult) 
 
 	switch v := res.Outcome.Verdict; v {
 	case raftcore.SequenceGap, raftcore.UnknownProducer:
-		if p.partition.retention.hasFutureTimestamps && p.sim.upgrade.rnd != nil {
-			p.bumpEpoch()
-			return
-		}
 		if b == p.unackedBatches[0] && !b.pipelined && !p.resetIfStateExpired(v) {
 			p.sim.failf("a producer's session is lost", "group %d: producer %d, sequence %d: %v",
 				p.partition.group, p.producerID, b.seq, v)

@@ -55,7 +55,7 @@ func (sc *queueScenario) startNodes() {
 
 	switch sc.rnd.IntN(8) {
 	case 0:
-		sim.upgrade.initialVersion = raftcore.Version8
+		sim.upgrade.initialVersion = raftcore.OldestRunningVersion
 	case 1:
 		sim.topicUndeleter.rnd = sc.rnd
 	case 2:

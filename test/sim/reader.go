@@ -458,7 +458,7 @@ func (c *followerReadCheck) awaitFollowersServing() {
 			for _, n := range sim.nodes {
 				s := n.status(g)
 				if s != nil && s.Role != raftcore.Leader && s.Damage == "" && slices.Contains(s.VoterIDs, s.Replica) &&
-					n.routerCore.Version().Has(raftcore.FeatureFollowerFetch) && !n.servesFollowerReads(g) {
+					!n.servesFollowerReads(g) {
 					refusing = s
 				}
 			}

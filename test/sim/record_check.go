@@ -155,13 +155,6 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 			continue
 		}
 
-		// Skip the linearizability check if a wrong clock has produced future timestamps during a
-		// rolling upgrade. Before cluster version 3, such timestamps expire the state of idempotent
-		// producers. Retries are then stored twice, which the check would report.
-		if l.retention.hasFutureTimestamps && sim.upgrade.rnd != nil {
-			continue
-		}
-
 		l.operationHistory.SetFinalLog(l.toHistoryOffset(start), values)
 		if err := history.Check(&l.operationHistory); err != nil {
 			sim.failf("history", "group %d: %v", g, err)

@@ -372,7 +372,7 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 	if r.topicID != 0 && !r.deletionRequested {
 		l := r.partitions[rnd.IntN(len(r.partitions))]
 		n := sim.leaderOf(l.group)
-		if n != nil && !n.paused && n.routerCore.Version().Has(raftcore.FeatureDeleteRecords) {
+		if n != nil && !n.paused {
 			rd.proposePartitionCommand(n, l)
 		}
 	}

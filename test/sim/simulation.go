@@ -137,7 +137,7 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim.consumerGroup = newConsumerGroup(sim, seed)
 	sim.aclChecker = newACLChecker(sim, seed)
 	sim.recordDeleter, sim.delayedLeaveJointFault = newRecordDeleter(sim, seed), newDelayedJointExitFault(sim, seed)
-	sim.firstOffsetPicker = newFirstOffsetPicker(seed, &sim.upgrade)
+	sim.firstOffsetPicker = newFirstOffsetPicker(seed)
 	sim.useJournal = seedEnablesJournal(seed)
 	sim.corruptionInjector = newCorruptionInjector(sim, seed)
 	sim.topicUndeleter = newTopicUndeleter(sim, seed)

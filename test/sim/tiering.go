@@ -110,7 +110,7 @@ func (d *tieringDriver) start() {
 	d.compareLoop()
 
 	// Under faults, the first claim of the bucket takes most of the fault phase.
-	if d.rnd.IntN(8) > 0 && d.sim.upgrade.initialVersion.Has(raftcore.FeatureTieredStorage) {
+	if d.rnd.IntN(8) > 0 {
 		d.sim.eventLoop.await(progressTimeout, func() bool {
 			claimed := d.committedMetadata().RemoteStorage()
 			return claimed != nil && !claimed.GetIsClaiming()
@@ -145,8 +145,7 @@ func (d *tieringDriver) alterSettingsLoop() {
 
 	sim.eventLoop.scheduleAfter(d.upTo(electionTimeout/2), d.alterSettingsLoop)
 	leader := sim.leaderOf(raftcore.MetadataGroup)
-	if leader == nil || !leader.routerCore.Version().Has(raftcore.FeatureTieredStorage) ||
-		hasMetadataBacklog(leader.routerCore) {
+	if leader == nil || hasMetadataBacklog(leader.routerCore) {
 		return
 	}
 

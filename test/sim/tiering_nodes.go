@@ -46,7 +46,7 @@ func (d *tieringDriver) startUser(
 
 // configureNode gives a starting node its remote storage.
 func (d *tieringDriver) configureNode(n *node, c *dispatch.Config) {
-	if d == nil || n.runsOldBuild {
+	if d == nil {
 		return
 	}
 
@@ -76,7 +76,7 @@ func (d *tieringDriver) configureRecoveredNode(n *recoveredNode, self store.Node
 
 // locationOf returns the remote storage with which n registers.
 func (d *tieringDriver) locationOf(n *node) string {
-	if d == nil || n.runsOldBuild || !n.routerCore.Version().Has(raftcore.FeatureTieredStorage) {
+	if d == nil {
 		return ""
 	}
 	return bucketLocation

@@ -150,10 +150,10 @@ type topicUndeleter struct {
 
 // newTopicUndeleter uses the seed to choose how the simulation tests topic deletion. A quarter of
 // the seeds undelete deleted topics. Another quarter keep deleted topics until the grace period for
-// undeleting them expires. Neither happens if the simulation tests a rolling upgrade.
+// undeleting them expires.
 func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	rnd := rand.New(rand.NewPCG(seed, 17))
-	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.LatestSupportedVersion {
+	if kind := rnd.IntN(4); kind < 2 {
 		return topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
 	return topicUndeleter{sim: sim}

@@ -177,9 +177,9 @@ type firstOffsetPicker struct {
 }
 
 // newFirstOffsetPicker returns a picker that makes new partitions start at nonzero offsets. The
-// picker is disabled for a quarter of the seeds, and in simulations that test a rolling upgrade.
-func newFirstOffsetPicker(seed uint64, u *rollingUpgrade) firstOffsetPicker {
-	if rnd := rand.New(rand.NewPCG(seed, 14)); rnd.IntN(4) > 0 && u.initialVersion == raftcore.LatestSupportedVersion {
+// picker is disabled for a quarter of the seeds.
+func newFirstOffsetPicker(seed uint64) firstOffsetPicker {
+	if rnd := rand.New(rand.NewPCG(seed, 14)); rnd.IntN(4) > 0 {
 		return firstOffsetPicker{rnd}
 	}
 	return firstOffsetPicker{}

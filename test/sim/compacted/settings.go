@@ -145,7 +145,7 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 		case c.Compacting != nil:
 			isCompacting = *c.Compacting
 		case c.CleanupPolicy != before.CleanupPolicy:
-			isCompacting = c.CleanupPolicy != Delete && e.Version.Has(raftcore.FeatureCompaction)
+			isCompacting = c.CleanupPolicy != Delete
 		}
 
 		t.settingsVersions = append(t.settingsVersions, settingsVersion{c.Settings, isCompacting, index})

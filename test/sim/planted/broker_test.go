@@ -42,8 +42,8 @@ func TestBrokerTestsFindMutations(t *testing.T) {
 func TestUnitTestsFindMutations(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds several packages with all mutations")
 
-	checkTestsFindMutations(t, "unit", "-run", "Offload|Clone|Token|Majority|Unreadable",
-		"./actors", "./raftcore/partition", "./raftcore/share", "./raftcore/tiering")
+	checkTestsFindMutations(t, "unit", "-run", "Offload|Clone|Token|Majority|Unreadable|Compact|Place",
+		"./actors", "./raftcore/metadata", "./raftcore/partition", "./raftcore/share", "./raftcore/tiering")
 }
 
 // guaranteeTests has the package and the test that must fail for each mutation in guarantees.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/outcome"
 )
@@ -48,7 +47,7 @@ func (d *delivery) mayBeInheritedIn(term uint64) bool {
 // or dead record.
 func (a *acknowledgement) checkRefusedAccept(d *delivery) {
 	hasFailed := d.possible[share.Release]+d.possible[share.Reject]+d.possible[share.Return] > 0
-	if hasFailed || !a.node.Version().Has(raftcore.FeatureQueueControl) {
+	if hasFailed {
 		return
 	}
 

@@ -77,7 +77,6 @@ const (
 	LossCounted
 	QueueReset
 	QueueDeleted
-	RejectedBeforeUpgrade
 	DrainedOnFullDisks
 	IdlePeriodChecked
 	WorkerClosed

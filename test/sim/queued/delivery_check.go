@@ -3,7 +3,6 @@ package queued
 import (
 	"slices"
 
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
@@ -80,7 +79,7 @@ func (d *delivery) checkAfter(earlier *delivery) {
 func (d *delivery) mustBeLocked() bool {
 	f := d.fetch
 	return f.calmSinceMillis != 0 && d.deliveredMillis >= f.calmSinceMillis && f.usesReceipts &&
-		!d.mayBeUnlocked && f.NowMillis() < d.failedMillisMin && f.node.Version().Has(raftcore.FeatureQueueControl)
+		!d.mayBeUnlocked && f.NowMillis() < d.failedMillisMin
 }
 
 // checkAfterConfirmed checks a delivery by a leader that has applied an earlier acknowledgement.

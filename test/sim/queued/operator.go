@@ -1,7 +1,6 @@
 package queued
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -29,19 +28,12 @@ func (w *Workload) proposeMetadata(n Node, c *metav1.Command, onApplied func()) 
 	n.Dispatch(raftcore.MetadataGroup, &actors.Propose{Payload: payload, Reply: proposeReply(func(err error) {
 		w.Logf("metadata command %v: %v", c, err)
 		if err == nil {
-			w.checkVersion(n, "a metadata command")
 			onApplied()
 		}
 	})})
 }
 
-func (w *Workload) checkVersion(n Node, request string) {
-	if !n.Version().Has(raftcore.FeatureShareGroups) {
-		w.Failf("a queue is used before the upgrade", "%s is served at cluster version %d", request, n.Version())
-	}
-}
-
-// createQueueLoop creates a queue whenever it is missing, even before the upgrade.
+// createQueueLoop creates a queue whenever it is missing.
 func (w *Workload) createQueueLoop(name string) {
 	w.afterUpTo(time.Second, func() { w.createQueueLoop(name) })
 	w.runOn(w.Leader(raftcore.MetadataGroup), func(n Node) {
@@ -57,7 +49,7 @@ func (w *Workload) createQueueLoop(name string) {
 			ReceiptKey:     fmt.Appendf(nil, "%016x", id),
 			StartMs:        w.randomStartMillis(),
 
-			DeadLettersUnapproved: n.Version().Has(raftcore.FeatureQueueControl) && w.rnd.IntN(2) == 0,
+			DeadLettersUnapproved: w.rnd.IntN(2) == 0,
 		}}
 		w.unapproved[id] = w.neverApproves && c.GetSubscribe()[0].GetDeadLettersUnapproved()
 
@@ -150,25 +142,4 @@ func (r replica) retryDead() {
 
 	r.retriedSpans[r.target] = append(r.retriedSpans[r.target], request.Span)
 	r.send(request)
-}
-
-// probeVersionLoop sends requests for an invented subscription until the upgrade. A partition must
-// not depend on the metadata to keep commands of queues out of its log.
-func (w *Workload) probeVersionLoop() {
-	g := w.randomTarget().group
-	n := w.Leader(g)
-	if n != nil && n.Version().Has(raftcore.FeatureShareGroups) {
-		return
-	}
-
-	w.afterUpTo(time.Second, w.probeVersionLoop)
-	w.runOn(n, func(n Node) {
-		request := &share.Reserve{Reply: func(_ share.Reservation, err error) {
-			w.countIf(errors.Is(err, share.ErrUnsupported), RejectedBeforeUpgrade)
-			if err == nil {
-				w.checkVersion(n, "a fetch")
-			}
-		}}
-		n.Dispatch(g, &actors.ShareRequest{Subscription: share.Subscription{ID: w.newID(), Epoch: 1}, Request: request})
-	})
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -18,7 +17,7 @@ func (w *Workload) subscribeStray(n Node, queue string) {
 			ConsumersOnly: true, DeadLettersUnapproved: true,
 		})
 	}
-	w.alterInVersion10(n, c, func() { w.CountEvent(StraySubscribed) })
+	w.alterQueue(n, c, func() { w.CountEvent(StraySubscribed) })
 }
 
 // approveDeadLetters proposes the command of a user who may not read the other topic, and has not
@@ -29,13 +28,11 @@ func (w *Workload) approveDeadLetters(n Node, queue string) {
 	}
 
 	approval := &metav1.DeadLetterApproval{TopicIds: []uint64{w.Topic.GetTopicId()}}
-	w.alterInVersion10(n, &metav1.AlterShareGroup{Name: queue, Approval: approval}, func() {})
+	w.alterQueue(n, &metav1.AlterShareGroup{Name: queue, Approval: approval}, func() {})
 }
 
-func (w *Workload) alterInVersion10(n Node, c *metav1.AlterShareGroup, onApplied func()) {
-	if n.Version().Has(raftcore.FeatureQueueControl) {
-		w.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_AlterShareGroup{AlterShareGroup: c}}, onApplied)
-	}
+func (w *Workload) alterQueue(n Node, c *metav1.AlterShareGroup, onApplied func()) {
+	w.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_AlterShareGroup{AlterShareGroup: c}}, onApplied)
 }
 
 func (w *Workload) checkTopics(g *metadata.ShareGroup) {

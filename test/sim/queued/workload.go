@@ -114,7 +114,6 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 	w.produceLoop()
 	w.operateLoop()
 	w.changeReadersLoop()
-	w.probeVersionLoop()
 	w.checkStoresLoop()
 	w.checkWakeupsLoop()
 	return w

@@ -150,7 +150,7 @@ func (c *Checker) checkMetadataVoters(h *observedController, next []raftcore.Nod
 		return true
 	}
 
-	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allNodesHaveRack && !l.dependsOnOneRack(current) &&
+	if l.allNodesHaveRack && !l.dependsOnOneRack(current) &&
 		!l.canPickRackSafeVoters(len(next), nil, l.activeNodes) {
 		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v",
 			current, next, l.rackByNode)

@@ -24,7 +24,7 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 			c.cluster.Failf("a metadata command cannot be decoded", "%v", err)
 		}
 		if outcomes[i].Verdict == raftcore.Accepted {
-			c.applyAcceptedCommand(command, e.Version, meta)
+			c.applyAcceptedCommand(command, meta)
 			continue
 		}
 
@@ -37,7 +37,7 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 	}
 }
 
-func (c *Checker) applyAcceptedCommand(command *metav1.Command, version raftcore.Version, meta *metadata.State) {
+func (c *Checker) applyAcceptedCommand(command *metav1.Command, meta *metadata.State) {
 	switch command := command.GetCommand().(type) {
 	case *metav1.Command_CreateTopic, *metav1.Command_CreateCoordinators:
 		c.hasTopicsOrCoordinators = true
@@ -46,9 +46,7 @@ func (c *Checker) applyAcceptedCommand(command *metav1.Command, version raftcore
 		// topics or coordinators yet.
 		c.rebalancingEnabled = c.rebalancingEnabled || !c.hasTopicsOrCoordinators
 	case *metav1.Command_SetTarget:
-		if version.Has(raftcore.FeatureRebalancing) {
-			c.applyMove(command.SetTarget)
-		}
+		c.applyMove(command.SetTarget)
 	case *metav1.Command_GroupSettled:
 		delete(c.groupsInAutomaticMove, raftcore.GroupID(command.GroupSettled.GetGroupId()))
 	case *metav1.Command_ReplaceReplica:

@@ -31,7 +31,7 @@ func (o Operator) afterRandomDelay(d time.Duration, f func(*metadata.State)) {
 func (o Operator) Start() {
 	o.afterRandomDelay(2*time.Second, func(meta *metadata.State) {
 		switch {
-		case meta == nil || !meta.Version().Has(raftcore.FeatureRebalancing):
+		case meta == nil:
 		case !meta.RebalancingEnabled():
 			o.SetRebalancing(true)
 		case o.Rand.IntN(6) == 0:

@@ -163,9 +163,6 @@ func (p *Partition) compareSearches(replica, untiered log) error {
 	}
 
 	latest, _, err := partition.FindMaxTimestamp(untiered.view, nil, untiered.entries, nil)
-	if errors.Is(err, partition.ErrTimeIndexIncomplete) {
-		return nil // the copy has records from before an upgrade, and no one backfills its time index
-	}
 	if err != nil {
 		return err
 	}

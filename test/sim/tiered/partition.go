@@ -125,7 +125,7 @@ func (u *untieredCopy) apply(a *compacted.AppliedEntry, want *partition.Summary)
 		if err := withView(u.kv, func(v store.View) error {
 			t, _, err := partition.NewTruncationToOffset(v, nil, want.LogStart)
 			command := t.Command()
-			e.Payloads = [][]byte{command.AppendTo(nil, e.Version)}
+			e.Payloads = [][]byte{command.AppendTo(nil)}
 			return errors.Join(err, u.applyEntry(a.Position.Term, &e, nil))
 		}); err != nil {
 			return err
