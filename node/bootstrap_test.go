@@ -24,6 +24,7 @@ type bootstrapFixture struct {
 	nodes               map[raftcore.NodeID]*bootstrapper
 	isDown              map[raftcore.NodeID]bool
 	clusterIDsGenerated int
+	buildVersion        raftcore.Version // reported by every probe
 }
 
 func newBootstrapFixture(t *testing.T) *bootstrapFixture {
@@ -33,6 +34,8 @@ func newBootstrapFixture(t *testing.T) *bootstrapFixture {
 		kvs:       map[raftcore.NodeID]*store.MemKV{},
 		nodes:     map[raftcore.NodeID]*bootstrapper{},
 		isDown:    map[raftcore.NodeID]bool{},
+
+		buildVersion: raftcore.LatestSupportedVersion,
 	}
 	for id := range f.peerAddrs {
 		f.kvs[id] = store.NewMem()
@@ -80,6 +83,7 @@ func (f *bootstrapFixture) probe(_ context.Context, addr string) (*raftv1.ProbeR
 				ClusterId:     self.Cluster,
 				NodeId:        uint64(self.NodeID),
 				BootstrapHash: hashBootstrapList(self.Bootstrap),
+				Version:       uint32(f.buildVersion),
 			}, nil
 		}
 	}
@@ -382,6 +386,23 @@ func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
 		if err := invalid.Validate(); err == nil || !strings.Contains(err.Error(), "--bootstrap-or-join requires") {
 			t.Errorf(`Validate(ID %d, list %v) = %v, want "--bootstrap-or-join requires"`,
 				invalid.ID, invalid.Bootstrap, err)
+		}
+	}
+}
+
+func TestBootstrapChecksPeerRelease(t *testing.T) {
+	f := newBootstrapFixture(t)
+	f.buildVersion = raftcore.OldestRunningVersion - 1
+	if _, err := f.runProbeRound(1); !errors.As(err, new(*DataError)) {
+		t.Fatalf("probe round beside an older release = %v, want a DataError", err)
+	}
+
+	for _, v := range []raftcore.Version{raftcore.OldestRunningVersion, raftcore.LatestSupportedVersion} {
+		f = newBootstrapFixture(t)
+		f.buildVersion = v
+		f.runToCompletion()
+		if got := f.nodes[1].self.Version(); got != v {
+			t.Errorf("cluster version beside builds of version %d = %d, want the same", v, got)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -121,7 +122,9 @@ func TestDeniedJoinReportsMissingUser(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	j := joiner{memberAddrs: []string{"member"}, log: slog.New(slog.DiscardHandler), onFailure: cancel,
 		probePeer: func(context.Context, string) (*raftv1.ProbeResponse, error) {
-			return &raftv1.ProbeResponse{State: raftv1.StoreState_STORE_STATE_FORMED}, nil
+			return &raftv1.ProbeResponse{
+				State: raftv1.StoreState_STORE_STATE_FORMED, Version: uint32(raftcore.LatestSupportedVersion),
+			}, nil
 		},
 		callJoinNode: func(
 			context.Context, string, *multiraftv1.JoinNodeRequest,

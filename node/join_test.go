@@ -1,11 +1,14 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
 
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -45,5 +48,17 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 	put(store.Node{Format: store.FormatVersion, StoreID: "s", NodeID: 7})
 	if n, err := loadIdentity(kv, cfg); err != nil || n.NodeID != 7 {
 		t.Errorf("loadIdentity(--node-id equal to the assigned ID) = node %d, %v, want node 7", n.NodeID, err)
+	}
+}
+
+func TestJoinWaitsForUpgradeOfOldCluster(t *testing.T) {
+	j := joiner{probePeer: func(context.Context, string) (*raftv1.ProbeResponse, error) {
+		return &raftv1.ProbeResponse{
+			State: raftv1.StoreState_STORE_STATE_FORMED, Version: uint32(raftcore.OldestRunningVersion - 1),
+		}, nil
+	}}
+
+	if _, err := j.tryJoin(t.Context(), "member"); err == nil || !strings.Contains(err.Error(), "upgrade the cluster") {
+		t.Errorf("tryJoin(a node of an old release) = %v, want advice to upgrade the cluster", err)
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 )
 
-// The --reports flag may include the node's own report. An earlier release wrote that report
-// without transactions, which must not make it look stale.
+// The --reports flag may include the node's own report. It is not stale just because the
+// previous release wrote it.
 func TestRecoverAcceptsOwnOldReport(t *testing.T) {
-	report := recovery.Report{ClusterID: "c", Node: 1}
+	report := recovery.Report{ClusterID: "c", Node: 1, BuildVersion: raftcore.OldestRunningVersion}
 	old, err := json.Marshal(report)
 	must(t, err)
 
 	path := filepath.Join(t.TempDir(), "report")
 	must(t, os.WriteFile(path, old, 0o600))
 
-	report.Transactions = &recovery.TransactionReport{}
+	report.BuildVersion = raftcore.LatestSupportedVersion
 	r := disasterRecovery{
 		recoverOptions:      &recoverOptions{peerReportPaths: []string{path}},
 		localRecoveryReport: &report,
