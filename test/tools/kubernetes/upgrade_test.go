@@ -59,11 +59,10 @@ func TestUpgradeWithFullStop(t *testing.T) {
 	r.Run(helmUpgrade("$PREVIOUS_CHART", "previous") + " --values $SCRATCH/values.yaml")
 	r.Run(mrctl + "topic create kept")
 	r.Run("seq 100 | kubectl exec --stdin multiraftd-1 -- /mrctl produce kept")
-	checkRecords := r.unchanged(mrctl + "consume kept | sort -n")
 
 	r.follow("Upgrading with a full stop")
 	checkRolledOut(t, r.Cluster, "1")
-	checkRecords()
+	r.Run(mrctl + "consume kept | sort -n | diff - <(seq 100)")
 }
 
 func clusterVersion(t *testing.T, output string) int {
