@@ -242,7 +242,7 @@ func (a *auditLog) flush() {
 }
 
 // Each calls f with the audit log's only metric, the number of dropped lines. It implements
-// counterSource. The receiver may be nil.
+// metrics.CounterSource. The receiver may be nil.
 func (a *auditLog) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if a != nil {

@@ -16,13 +16,6 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// DataError reports that a node cannot run on its data directory. The stored data is left
-// unchanged.
-type DataError struct{ Reason string }
-
-// Error returns Reason.
-func (e *DataError) Error() string { return e.Reason }
-
 // bootstrapper creates a new cluster together with the other nodes in --bootstrap (invariant 26 in
 // docs/internals/invariants.md). The node saves its bootstrap state on disk. The state changes from
 // EMPTY through FOUNDING (bootstrapping) to FORMED (complete):
@@ -140,20 +133,20 @@ func (f *bootstrapper) probeNode(ctx context.Context, id raftcore.NodeID) (*raft
 func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	if a.GetNodeId() != uint64(id) {
 		return &DataError{
-			fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d",
+			Reason: fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d",
 				id, f.peerAddrs[id], a.GetNodeId()),
 		}
 	}
 
 	if isTooOld(a) {
-		return &DataError{fmt.Sprintf("cannot bootstrap the cluster: %s; run this release on all nodes",
+		return &DataError{Reason: fmt.Sprintf("cannot bootstrap the cluster: %s; run this release on all nodes",
 			describeOldPeer(a))}
 	}
 
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
 		return &DataError{
-			fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
+			Reason: fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
 				"This node (node %d) cannot rejoin without its data, because it may have lost writes that "+
 				"it acknowledged. "+
 				"Restore the data directory of node %d, or replace the node. "+
@@ -165,14 +158,14 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), hashBootstrapList(f.self.Bootstrap)) {
 		return &DataError{
-			fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): "+
+			Reason: fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): "+
 				"all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap),
 		}
 	}
 
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
 		return &DataError{
-			fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s",
+			Reason: fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s",
 				id, f.peerAddrs[id], a.GetClusterId(), f.self.Cluster),
 		}
 	}
@@ -190,7 +183,7 @@ func (f *bootstrapper) chooseClusterID(
 		if uuid := responses[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
 				return "", &DataError{
-					fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: "+
+					Reason: fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: "+
 						"choose one cluster to keep, and empty the data directories of the nodes that "+
 						"have the other ID", next.Cluster, uuid),
 				}

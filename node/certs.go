@@ -47,7 +47,7 @@ type kafkaCertCounters struct {
 	listenerName string
 }
 
-// Each calls f with each metric about certificate reloads. It implements counterSource.
+// Each calls f with each metric about certificate reloads. It implements metrics.CounterSource.
 func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c.client.Each("client", f)
 	c.peer.Each("peer", f)

@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/node/internal/hostcheck"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -76,7 +75,7 @@ func (c *Config) checkAuditLogPath() error {
 
 	const separator = string(filepath.Separator)
 	if c.KV == nil &&
-		(filepath.Dir(file) == dataDir && !isAllowedInDataDir(filepath.Base(file)) ||
+		(filepath.Dir(file) == dataDir && !datadir.IsAllowedName(filepath.Base(file)) ||
 			strings.HasPrefix(dataDir+separator, file+separator)) {
 		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; "+
 			"put the audit log in another directory", c.AuditLog, c.DataDir)
@@ -103,12 +102,12 @@ func resolvePath(name string) (string, error) {
 // checkDataDirUsable returns an error if Start would reject the data directory. isRunning reports
 // whether a node is using the directory, even if there is an error.
 func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
-	lockFile := filepath.Join(c.DataDir, storeDir, storeLockFile)
+	lockFile := filepath.Join(c.DataDir, datadir.StoreDir, datadir.StoreLockFile)
 	isRunning, lockErr := hostcheck.MayBeLocked(lockFile)
-	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir),
+	if err := cmp.Or(datadir.Check(c.DataDir), datadir.CheckNotExcluded(c.DataDir),
 		hostcheck.CheckDirWritable(c.DataDir),
-		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)),
-		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, datadir.StoreDir)),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, datadir.JournalDir)),
 		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, disk.SealedDirName)), lockErr); err != nil {
 		return isRunning, err
 	}
@@ -116,7 +115,7 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	if isRunning {
 		// The running node has locked its key-value store. Read its node ID and bootstrap list from
 		// the separate file that it wrote at startup.
-		last, ok := readLastStartInfo(c.DataDir)
+		last, ok := datadir.ReadLastStart(c.DataDir)
 		if !ok {
 			return true, nil
 		}
@@ -124,9 +123,9 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 			store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
 	}
 
-	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
+	if !datadir.HasStore(c.DataDir) {
 		if err := disk.CheckComplete(c.readOnlyStoreOptions()); err != nil {
-			return false, storeOpenError(err, c.DataDir, c.ID)
+			return false, datadir.OpenError(err, c.DataDir, c.ID)
 		}
 		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
 	}
@@ -135,10 +134,10 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 
 func (c *Config) readOnlyStoreOptions() disk.PebbleOptions {
 	return disk.PebbleOptions{
-		Dir:             filepath.Join(c.DataDir, storeDir),
-		JournalDir:      filepath.Join(c.DataDir, journalDir),
+		Dir:             filepath.Join(c.DataDir, datadir.StoreDir),
+		JournalDir:      filepath.Join(c.DataDir, datadir.JournalDir),
 		ReadWithoutLock: true,
-		OnMissingTail:   warnOffline,
+		OnMissingTail:   datadir.WarnOffline,
 	}
 }
 
@@ -148,7 +147,7 @@ func (c *Config) readOnlyStoreOptions() disk.PebbleOptions {
 func (c *Config) checkStoreOfStoppedNode() (err error) {
 	kv, err := disk.OpenReadOnly(c.readOnlyStoreOptions())
 	if err != nil {
-		return storeOpenError(err, c.DataDir, c.ID)
+		return datadir.OpenError(err, c.DataDir, c.ID)
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 
@@ -156,7 +155,7 @@ func (c *Config) checkStoreOfStoppedNode() (err error) {
 	if err := c.checkPeerCertMatchesNode(self, err); err != nil {
 		return err
 	}
-	return checkMetadataIntact(kv, self.NodeID)
+	return datadir.CheckMetadataIntact(kv, self.NodeID)
 }
 
 // checkPeerCertMatchesNode returns an error if the peer TLS certificate was issued for a node ID
@@ -186,7 +185,7 @@ func (c *Config) listenAddrs() []listenAddr {
 // listenAddrProblems returns a message for each address that Start could not listen on. If a node is
 // running on the data directory, the addresses of that node count as free.
 func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
-	last, hasRecord := readLastStartInfo(c.DataDir)
+	last, hasRecord := datadir.ReadLastStart(c.DataDir)
 	all := c.listenAddrs()
 	for i, l := range all {
 		overlaps := func(other string) bool { return listenAddrsOverlap(l.addr, other) }

@@ -199,7 +199,7 @@ type Config struct {
 	Version string
 	// StartSettings is text that describes how the node was started, such as its flags. It must not
 	// contain secrets. From cluster version 8 (see "mrctl cluster finalize"), the node stores the
-	// text in DataDir, where [StartSettingsOffline] can read it.
+	// text in DataDir, where [datadir.StartSettings] can read it.
 	StartSettings string
 	// Tracing configures trace sampling and export. Set Ratio, Endpoint, Exporter and RingSpansMax;
 	// the node fills in its own identity. With the zero value, the node traces only rare events and

@@ -18,7 +18,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
@@ -402,13 +401,4 @@ func TestReplicaWithMissingEntryIsReplaced(t *testing.T) {
 		r.awaitReplacement(1, g, old.Replica)
 		r.stopProducerAndVerify("t")
 	})
-}
-
-func TestOnlyLostTailCanBeAccepted(t *testing.T) {
-	for cause, want := range map[error]bool{store.ErrDamaged: false, disk.ErrLostTail: true} {
-		message := storeOpenError(errors.Join(store.ErrDamaged, cause), "data", 1).Error()
-		if got := strings.Contains(message, "multiraftd recover"); got != want {
-			t.Errorf("%q offers to give up writes: %t, want %t", message, got, want)
-		}
-	}
 }

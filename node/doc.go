@@ -12,10 +12,7 @@
 // the [Node.Done] channel and returns the cause from [Node.Err]. The caller decides what happens
 // next; the multiraftd command exits by default.
 //
-// [OpenOffline], [CopyOffline], [ReadmitOffline] and [StartSettingsOffline] work on
-// the data directory of a stopped node, for "multiraftd recover". [Assemble], [NextStart] and
-// [NewGate] let the simulator build a node from its parts. Most programs need neither set of
-// functions.
+// [Assemble] and [NewGate] let the simulator build a node from its parts.
 //
 // # Responsibilities
 //

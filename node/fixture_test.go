@@ -15,6 +15,8 @@ import (
 	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
+const mib = 1 << 20
+
 // testCluster is an in-process cluster with the same defaults as package test/testkit/nodes. Tests
 // inside package node cannot import that package.
 

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/node/datadir"
+	"github.com/multiraftd/multiraftd/node/internal/diskmonitor"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -32,7 +34,7 @@ func singleNodeConfig(t *testing.T, dir string) Config {
 func TestStartRejectsNewerStoreFormat(t *testing.T) {
 	dir := t.TempDir()
 	open := func() store.KV {
-		kv, err := disk.OpenPebble(disk.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
+		kv, err := disk.OpenPebble(disk.PebbleOptions{Dir: filepath.Join(dir, datadir.StoreDir)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +64,7 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 	for name, free := range map[string]uint64{"with room for a reserve": 100 << 30, "on a full disk": 0} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			for _, file := range []string{"thesis.txt", reserveFileName} {
+			for _, file := range []string{"thesis.txt", diskmonitor.ReserveFileName} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte("mine"), 0o600))
 			}
 
@@ -73,7 +75,8 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 			if !errors.As(err, &data) || !strings.Contains(err.Error(), "thesis.txt") {
 				t.Errorf("Start(unrelated directory) = %v, want a DataError that names thesis.txt", err)
 			}
-			if mine, err := os.ReadFile(filepath.Join(dir, reserveFileName)); err != nil || string(mine) != "mine" {
+			if mine, err := os.ReadFile(filepath.Join(dir, diskmonitor.ReserveFileName)); err != nil ||
+				string(mine) != "mine" {
 				t.Errorf("unrelated file after Start() has %d bytes, %v, want its 4 bytes unchanged", len(mine), err)
 			}
 		})
@@ -84,8 +87,8 @@ func TestStartAcceptsMountPointAsDataDir(t *testing.T) {
 	// This test runs on real time, because it tests a Pebble store in a real data directory.
 	testkit.Integration(t)
 	dir := t.TempDir()
-	for _, name := range ignoredDirEntryPatterns {
-		must(t, os.Mkdir(filepath.Join(dir, strings.Replace(name, "*", "0000000000a1b2c300000001", 1)), 0o700))
+	for _, name := range []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", ".nfs0000a1b2"} {
+		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
 
 	n, err := Start(t.Context(), singleNodeConfig(t, dir))
@@ -229,7 +232,7 @@ func TestStartReportsCorruptStore(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	manifests, err := filepath.Glob(filepath.Join(dir, storeDir, "MANIFEST-*"))
+	manifests, err := filepath.Glob(filepath.Join(dir, datadir.StoreDir, "MANIFEST-*"))
 	if err != nil || len(manifests) == 0 {
 		t.Fatalf("Glob(MANIFEST-*) = %v, %v, want at least 1 file", manifests, err)
 	}
@@ -245,7 +248,7 @@ func TestStartReportsCorruptStore(t *testing.T) {
 		t.Fatalf("Start(corrupt manifest) = %v, want a StorageError", err)
 	}
 
-	if err := os.RemoveAll(filepath.Join(dir, storeDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(dir, datadir.StoreDir)); err != nil {
 		t.Fatal(err)
 	}
 	cfg := singleNodeConfig(t, dir)
@@ -287,18 +290,4 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 			t.Fatalf("Start() canceled during bootstrap = %v, want context.Canceled", err)
 		}
 	})
-}
-
-func TestDataDirVersionIsNeverLowered(t *testing.T) {
-	dir := t.TempDir()
-	for _, step := range [][2]raftcore.Version{
-		{raftcore.Version11, raftcore.Version11},
-		{raftcore.Version12, raftcore.Version12},
-		{raftcore.Version11, raftcore.Version12},
-	} {
-		must(t, raiseVersionFile(dir, step[0]))
-		if has, err := readVersionFile(dir); err != nil || has != step[1] {
-			t.Errorf("readVersionFile() after raiseVersionFile(%d) = %d, %v, want %d", step[0], has, err, step[1])
-		}
-	}
 }

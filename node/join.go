@@ -146,7 +146,8 @@ func (j *joiner) fatalJoinError(err error) error {
 	switch status.Code(err) {
 	case codes.FailedPrecondition:
 		return &DataError{
-			fmt.Sprintf("the cluster rejected this node: %v. Start the node with --join on an empty data directory",
+			Reason: fmt.Sprintf("the cluster rejected this node: %v. "+
+				"Start the node with --join on an empty data directory",
 				status.Convert(err).Message()),
 		}
 	case codes.InvalidArgument:

@@ -40,10 +40,10 @@ func TestClientMetricsNameUser(t *testing.T) {
 
 		values := map[string]float64{}
 		for _, m := range c.Nodes[1].collectMetrics() {
-			for _, p := range m.points {
-				if slices.Equal(p.labelValues, []string{"ANONYMOUS"}) ||
-					slices.Equal(p.labelValues, []string{"", "export", "append"}) {
-					values[m.name] = p.value
+			for _, p := range m.Points {
+				if slices.Equal(p.LabelValues, []string{"ANONYMOUS"}) ||
+					slices.Equal(p.LabelValues, []string{"", "export", "append"}) {
+					values[m.Name] = p.Value
 				}
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -170,12 +171,12 @@ func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, e
 }
 
 // addGauges adds all gauges to set. A gauge that has no value yet is added without points.
-func (f *nodeMetrics) addGauges(set *metricSet) {
+func (f *nodeMetrics) addGauges(set *metrics.Set) {
 	s := f.takeScrapeSnapshot()
 	for _, g := range gaugeDefinitions {
-		set.getOrCreate(gauge, g.name, g.help, g.labels)
+		set.GetOrCreate(metrics.KindGauge, g.name, g.help, g.labels)
 		g.collect(s, func(v float64, values ...string) {
-			set.add(gauge, g.name, g.help, g.labels, metricPoint{labelValues: values, value: v})
+			set.Add(metrics.KindGauge, g.name, g.help, g.labels, metrics.Point{LabelValues: values, Value: v})
 		})
 	}
 }

@@ -17,9 +17,9 @@ func TestLimitMetricsFollowSmallestNode(t *testing.T) {
 		testkit.Eventually(t, "node 3 reports 6 of 3 × 768 replicas", func() bool {
 			values := map[string]float64{}
 			for _, m := range c.Nodes[3].collectMetrics() {
-				for _, p := range m.points {
-					if slices.Equal(p.labelValues, []string{"replicas"}) {
-						values[m.name] = p.value
+				for _, p := range m.Points {
+					if slices.Equal(p.LabelValues, []string{"replicas"}) {
+						values[m.Name] = p.Value
 					}
 				}
 			}

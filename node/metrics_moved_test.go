@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
@@ -225,25 +226,25 @@ func (m *metricsFixture) scrape() {
 	for id, n := range m.Nodes { // nodes are independent: the order does not matter
 		m.recordChangedMetrics(fmt.Sprint(id), n.collectMetrics())
 	}
-	s := newMetricSet()
-	s.addCounterSource(&m.storeCounters)
-	m.recordChangedMetrics("store", s.metrics)
+	s := metrics.NewSet()
+	s.AddCounters(&m.storeCounters)
+	m.recordChangedMetrics("store", s.Sorted())
 }
 
-func (m *metricsFixture) recordChangedMetrics(source string, all []*metric) {
+func (m *metricsFixture) recordChangedMetrics(source string, all []*metrics.Metric) {
 	for _, x := range all {
-		m.seenMetrics[x.name] = true
-		for _, p := range x.points {
-			now := p.value
-			if x.kind == histogram {
-				now = float64(p.histogramSnapshot.Count())
+		m.seenMetrics[x.Name] = true
+		for _, p := range x.Points {
+			now := p.Value
+			if x.Kind == metrics.KindHistogram {
+				now = float64(p.Histogram.Count())
 			}
 
-			key := fmt.Sprint(source, x.name, p.labelValues)
+			key := fmt.Sprint(source, x.Name, p.LabelValues)
 			before, seen := m.lastValues[key]
 			m.lastValues[key] = now
-			if x.kind != gauge && now > 0 || x.kind == gauge && seen && now != before {
-				m.changedMetrics[x.name] = true
+			if x.Kind != metrics.KindGauge && now > 0 || x.Kind == metrics.KindGauge && seen && now != before {
+				m.changedMetrics[x.Name] = true
 			}
 		}
 	}
@@ -330,13 +331,13 @@ func (m *metricsFixture) assertAllMetricsChanged(t *testing.T) {
 	page, err := os.ReadFile(metricsDocPath)
 	must(t, err)
 	for name := range m.seenMetrics {
-		if !strings.Contains(string(page), "| `"+metricPrefix+name+"` | ") {
+		if !strings.Contains(string(page), "| `"+metrics.Prefix+name+"` | ") {
 			t.Errorf("metric %s is not documented in %s", name, metricsDocPath)
 		}
 	}
 
 	for line := range strings.Lines(string(page)) {
-		name, ok := strings.CutPrefix(line, "| `"+metricPrefix)
+		name, ok := strings.CutPrefix(line, "| `"+metrics.Prefix)
 		if !ok || strings.Count(line, " | ") < 4 {
 			continue
 		}

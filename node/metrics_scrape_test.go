@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -64,7 +65,7 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
 	must(t, err)
 	for _, p := range problems {
-		if strings.HasPrefix(p.Metric, metricPrefix) {
+		if strings.HasPrefix(p.Metric, metrics.Prefix) {
 			t.Errorf("promlint rejects metric %s: %s", p.Metric, p.Text)
 		}
 	}

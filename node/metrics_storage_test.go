@@ -15,8 +15,8 @@ import (
 func firstMetricValue(t testing.TB, n *Node, name string) float64 {
 	t.Helper()
 	for _, m := range n.collectMetrics() {
-		if m.name == name && len(m.points) > 0 {
-			return m.points[0].value
+		if m.Name == name && len(m.Points) > 0 {
+			return m.Points[0].Value
 		}
 	}
 	t.Fatalf("there is no metric %s", name)

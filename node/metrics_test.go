@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -39,28 +40,28 @@ const labelsDocIntro = "\n## Label values\n\n" +
 	"| Metric | Label | Values |\n|---|---|---|\n"
 
 // generateMetricsDoc generates docs/metrics.md.
-func generateMetricsDoc(all []*metric) []byte {
+func generateMetricsDoc(all []*metrics.Metric) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, metricsDocIntro, raftGroupSeriesMax)
 	for _, m := range all {
 		unit := ""
-		if u := m.unit(); u != "" {
+		if u := m.Unit(); u != "" {
 			unit = " (" + u + ")"
 		}
 		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n",
-			metricPrefix, m.name, m.kind, joinInBackticks(m.labels), m.otelName(), unit, m.help)
+			metrics.Prefix, m.Name, m.Kind, joinInBackticks(m.Labels), m.OTelName(), unit, m.Help)
 	}
 
 	b.WriteString(labelsDocIntro)
 	for _, m := range all {
-		if len(m.labels) != 1 || m.kind == gauge {
+		if len(m.Labels) != 1 || m.Kind == metrics.KindGauge {
 			continue
 		}
 		var values []string
-		for _, p := range m.points {
-			values = append(values, p.labelValues[0])
+		for _, p := range m.Points {
+			values = append(values, p.LabelValues[0])
 		}
-		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metricPrefix, m.name, m.labels[0], joinInBackticks(values))
+		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metrics.Prefix, m.Name, m.Labels[0], joinInBackticks(values))
 	}
 
 	return b.Bytes()
@@ -108,14 +109,14 @@ func TestMetricsHaveUniqueNameTypeAndHelp(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		var names []string
 		for _, m := range startNode(t).collectMetrics() {
-			if m.help == "" || slices.Contains(names, m.name) {
+			if m.Help == "" || slices.Contains(names, m.Name) {
 				t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name",
-					m.name, m.help, slices.Contains(names, m.name))
+					m.Name, m.Help, slices.Contains(names, m.Name))
 			}
-			if strings.HasSuffix(m.name, "_total") != (m.kind == counter) {
-				t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.name, m.kind)
+			if strings.HasSuffix(m.Name, "_total") != (m.Kind == metrics.KindCounter) {
+				t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.Name, m.Kind)
 			}
-			names = append(names, m.name)
+			names = append(names, m.Name)
 		}
 	})
 }

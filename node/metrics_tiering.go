@@ -41,7 +41,7 @@ func ledTieringGauge(value func(actors.TieringStatus) float64) func(*scrapeSnaps
 // remoteCounters exports the counters of a node's remote storage.
 type remoteCounters struct{ node *sharedNodeState }
 
-// Each implements counterSource.
+// Each implements metrics.CounterSource.
 func (r remoteCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c := new(tiering.Counters)
 	if r.node.actorsStarted.Load() && r.node.remoteStorage != nil {

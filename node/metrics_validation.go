@@ -1,22 +1,25 @@
 package node
 
-import "github.com/multiraftd/multiraftd/internal/schemarules"
+import (
+	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
+)
 
 // addSchemaValidationCounters adds series only for the topics that have had an invalid record.
-func (f *nodeMetrics) addSchemaValidationCounters(set *metricSet) {
-	invalid := set.getOrCreate(counter, "schema_invalid_records_total",
+func (f *nodeMetrics) addSchemaValidationCounters(set *metrics.Set) {
+	invalid := set.GetOrCreate(metrics.KindCounter, "schema_invalid_records_total",
 		"Records that failed schema validation. `mode` is `reject`, or `report` if they were stored.",
 		[]string{"topic", "mode", "cause"})
-	unchecked := set.getOrCreate(counter, "schema_unchecked_batches_total",
+	unchecked := set.GetOrCreate(metrics.KindCounter, "schema_unchecked_batches_total",
 		"Batches that a topic in the mode `report` stored unchecked, because the check would have delayed them.",
 		[]string{"topic"})
 	if !f.actorsStarted.Load() {
 		return
 	}
 
-	add := func(m *metric, count uint64, labelValues ...string) {
+	add := func(m *metrics.Metric, count uint64, labelValues ...string) {
 		if count > 0 {
-			m.points = append(m.points, metricPoint{labelValues: labelValues, value: float64(count)})
+			m.Points = append(m.Points, metrics.Point{LabelValues: labelValues, Value: float64(count)})
 		}
 	}
 	for _, t := range f.broker.InvalidRecords.Totals() {

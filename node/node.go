@@ -19,8 +19,10 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
+	"github.com/multiraftd/multiraftd/node/internal/diskmonitor"
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
@@ -40,16 +42,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport"
 )
-
-// StorageError reports that the node's storage has failed or is corrupt. The node acknowledges no
-// writes after the failure.
-type StorageError struct{ Err error }
-
-// Error describes the storage failure.
-func (e *StorageError) Error() string { return fmt.Sprintf("storage failed: %v", e.Err) }
-
-// Unwrap returns the cause.
-func (e *StorageError) Unwrap() error { return e.Err }
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
@@ -264,7 +256,7 @@ func (c *Config) listenWithRetry(ctx context.Context, addr string) (net.Listener
 
 func (n *Node) openStore(ctx context.Context) (err error) {
 	if n.cfg.KV == nil {
-		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkNotExcludedByRecovery(n.cfg.DataDir)); err != nil {
+		if err := cmp.Or(datadir.Check(n.cfg.DataDir), datadir.CheckNotExcluded(n.cfg.DataDir)); err != nil {
 			return err
 		}
 
@@ -275,11 +267,17 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	}
 
 	n.startDiskMonitor()
-	n.kv, err = openStore(n.cfg, n.memoryBudget, disk.PebbleOptions{
-		OnFatal: n.onStoreFailure, Counters: &n.counters.store, DiskSpace: &n.diskSpace, Sealing: n.sealingOptions(),
-	})
-	if err != nil {
-		return err
+	n.kv = n.cfg.KV
+	if n.kv == nil {
+		n.kv, err = datadir.Open(n.cfg.DataDir, n.cfg.ID, n.cfg.Logger, disk.PebbleOptions{
+			OnFatal: n.onStoreFailure, Counters: &n.counters.store, DiskSpace: &n.diskSpace,
+			Sealing: n.sealingOptions(),
+
+			MemtableBytes: n.memoryBudget.memtableBytes, CacheBytes: int64(n.memoryBudget.blockCacheBytes),
+		})
+		if err != nil {
+			return err
+		}
 	}
 
 	self, err := loadIdentity(n.kv, n.cfg)
@@ -287,12 +285,14 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		return err
 	}
 
-	n.setIdentity(self)
 	markRecoveryStarted(n.cfg, self)
-	if err := checkMetadataIntact(n.kv, self.NodeID); err != nil {
+	if err := datadir.CheckMetadataIntact(n.kv, self.NodeID); err != nil {
 		return err
 	}
-	return n.raiseStoreFormat()
+
+	self, err = datadir.RaiseFormat(n.kv, self, n.cfg.Logger)
+	n.setIdentity(self)
+	return err
 }
 
 // storeOpeningLogInterval is the time between progress messages while the store opens.
@@ -326,30 +326,23 @@ func (n *Node) logWhileStoreOpens() (opened func()) {
 func (n *Node) startDiskMonitor() {
 	free := n.cfg.FreeSpace
 	if free == nil {
-		free = freeSpace
+		free = diskmonitor.FreeSpace
 		if n.cfg.KV != nil || n.cfg.DataDir == "" {
 			return
 		}
 	}
 
-	w := &diskMonitor{
-		dir:              n.cfg.DataDir,
-		queryFreeSpace:   free,
-		preallocate:      preallocateFile,
-		sharedDiskStatus: &n.diskSpace,
-		log:              n.cfg.Logger,
-		skipsReserveFile: n.cfg.Development,
-	}
+	w := diskmonitor.New(n.cfg.DataDir, free, &n.diskSpace, n.cfg.Logger, n.cfg.Development)
 
 	// Poll once now, but only if the data directory exists. On a first start, openStore creates it
 	// later.
-	if _, err := os.Stat(w.dir); err == nil {
-		w.pollFreeSpace()
+	if _, err := os.Stat(n.cfg.DataDir); err == nil {
+		w.Poll()
 	}
 
 	var ctx context.Context
 	ctx, n.stopDiskMonitor = context.WithCancel(context.Background())
-	n.backgroundLoops.Go(func() { runPeriodically(ctx, n.clock.startTime, diskPollInterval, w.pollFreeSpace) })
+	n.backgroundLoops.Go(func() { runPeriodically(ctx, n.clock.startTime, diskmonitor.PollInterval, w.Poll) })
 }
 
 // startPeerTransport starts the node-to-node transport. The node then responds to the Probe RPC,
@@ -418,7 +411,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 	// that restarts in the middle of the bootstrap must wait for the same nodes as before.
 	peers, err := parseStoredPeers(o.advertisedIdentity.Bootstrap)
 	if err != nil {
-		return nil, &DataError{fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v", err)}
+		return nil, &DataError{Reason: fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v",
+			err)}
 	}
 
 	delete(peers, o.advertisedIdentity.NodeID)
@@ -479,9 +473,9 @@ func (o *clusterSetup) newJoinStep() func(context.Context) error {
 func (n *Node) startActors(ctx context.Context) (err error) {
 	self := n.identity()
 	self.Known = highestSupportedVersion(self, time.Now())
-	n.self, err = NextStart(n.kv, self)
+	n.self, err = datadir.NextStart(n.kv, self)
 	if err != nil {
-		return &StorageError{err}
+		return &StorageError{Err: err}
 	}
 
 	n.setIdentity(n.self)
@@ -590,5 +584,5 @@ func (h *sharedNodeState) fail(err error) {
 }
 
 func (n *Node) onStoreFailure(err error) {
-	n.fail(&StorageError{withNodeReplacementHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
+	n.fail(&StorageError{Err: datadir.WithReplacementHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
+	"github.com/multiraftd/multiraftd/node/internal/diskmonitor"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
@@ -34,7 +36,7 @@ const registrationCheckInterval = 50 * time.Millisecond
 
 // readyNodeCheckInterval replaces registrationCheckInterval once the node has become ready. The
 // check then shares a wake-up with the disk monitor.
-const readyNodeCheckInterval = diskPollInterval
+const readyNodeCheckInterval = diskmonitor.PollInterval
 
 // Ticks returns the number of clock ticks that the node's router (the actor that dispatches
 // messages to the Raft groups) has processed. The clock ticks ten times per election timeout. A
@@ -224,7 +226,7 @@ func (r *registration) fatalRegisterError(err error) error {
 	// The node was removed, or its data directory is the wrong one or an old copy.
 	case codes.FailedPrecondition, codes.NotFound:
 		return &DataError{
-			fmt.Sprintf("the cluster rejected this node: %v. If its data directory is an outdated copy and "+
+			Reason: fmt.Sprintf("the cluster rejected this node: %v. If its data directory is an outdated copy and "+
 				"the current one still exists, start the node on that one. Otherwise it cannot rejoin as node %d: "+
 				"if the cluster still lists the node, run mrctl node remove %d --force. "+
 				"Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID),
@@ -421,3 +423,19 @@ func listenerAddr(l net.Listener) string {
 }
 
 var _ transport.Receiver = (*inboundFrameLimiter)(nil)
+
+// markExcludedAndStopNode marks the data directory as excluded from the cluster, and stops the
+// node with an error. It is called when a peer reports that a disaster recovery has rebuilt the
+// cluster without this node's data.
+func (r *registration) markExcludedAndStopNode(peer uint64) {
+	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a "+
+		"disaster recovery. This node is no longer part of the cluster and "+
+		"must not be started again. %s", peer, r.cfg.DataDir, datadir.ExclusionRemedy)
+	if r.cfg.KV == nil {
+		if err := datadir.MarkExcluded(r.cfg.DataDir, reason); err != nil {
+			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v",
+				err)
+		}
+	}
+	r.fail(&DataError{Reason: reason})
+}

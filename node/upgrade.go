@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -22,8 +18,8 @@ import (
 // A data directory below raftcore.OldestRunningVersion is upgraded when a node starts on it:
 //
 //  1. checkNoOldPeerRuns reads the directory without changing it, and probes the node's peers.
-//  2. The version file is raised, so that older builds refuse the directory.
-//  3. The store opens, and raiseStoreFormat commits the new format.
+//  2. datadir.Open raises the version file, so that older builds refuse the directory.
+//  3. The store opens, and datadir.RaiseFormat commits the new format.
 //  4. The controller records the version in the cluster metadata.
 //
 // That equals a forced finalization. It is safe even if step 1 misses an older node: the transport
@@ -34,14 +30,11 @@ import (
 // cluster runs a build that would be locked out by it.
 func (n *Node) checkNoOldPeerRuns(ctx context.Context) error {
 	dir := n.cfg.DataDir
-	if v, err := readVersionFile(dir); err != nil || v >= raftcore.OldestRunningVersion {
+	if needsUpgrade, err := datadir.NeedsUpgrade(dir); !needsUpgrade {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(dir, storeDir)); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 
-	kv, err := OpenOffline(dir, false)
+	kv, err := datadir.OpenOffline(dir, false)
 	if err != nil {
 		return err
 	}
@@ -51,21 +44,21 @@ func (n *Node) checkNoOldPeerRuns(ctx context.Context) error {
 		return errors.Join(err, kv.Close())
 	}
 
-	meta, err := loadStoredMetadata(kv)
+	meta, err := datadir.LoadMetadata(kv)
 	if err := errors.Join(err, kv.Close()); err != nil {
-		return &StorageError{withNodeReplacementHint(err, self.NodeID)}
+		return &StorageError{Err: datadir.WithReplacementHint(err, self.NodeID)}
 	}
 
 	addrs, err := storedPeerAddrs(self, meta)
 	if err != nil {
-		return &DataError{fmt.Sprintf("cannot parse the peer addresses stored in the data directory: %v", err)}
+		return &DataError{Reason: fmt.Sprintf("cannot parse the peer addresses stored in the data directory: %v", err)}
 	}
 
 	for _, peer := range n.probeAll(ctx, append(addrs, n.cfg.Join...)) {
 		if peer.GetClusterId() == self.Cluster && isTooOld(peer) {
-			return &DataError{fmt.Sprintf("cannot upgrade data directory %s: %s. Stop all nodes and then start "+
-				"them with this release, or do a rolling upgrade to %s first. The directory is unchanged",
-				dir, describeOldPeer(peer), oldestRunningRelease)}
+			return &DataError{Reason: fmt.Sprintf("cannot upgrade data directory %s: %s. "+
+				"Stop all nodes and then start them with this release, or do a rolling upgrade to %s first. "+
+				"The directory is unchanged", dir, describeOldPeer(peer), oldestRunningRelease)}
 		}
 	}
 	return ctx.Err()
@@ -121,60 +114,4 @@ func (n *Node) probeAll(ctx context.Context, addrs []string) []*raftv1.ProbeResp
 
 	probes.Wait()
 	return responses
-}
-
-// loadStoredMetadata returns the cluster metadata that the node has applied.
-func loadStoredMetadata(kv store.KV) (_ *metadata.State, err error) {
-	v, err := kv.View()
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, v.Close()) }()
-
-	replicas, err := store.LoadReplicas(v)
-	i := slices.IndexFunc(replicas, func(r store.StoredReplica) bool { return r.Group == raftcore.MetadataGroup })
-	if err != nil || i < 0 {
-		return metadata.EmptyState(), err
-	}
-
-	m, err := metadata.Open(v, store.StateMachineKeyPrefix(raftcore.MetadataGroup, replicas[i].KeyGeneration))
-	if err != nil {
-		return nil, err
-	}
-	return m.State(), nil
-}
-
-// raiseStoreFormat commits raftcore.OldestRunningVersion as the format of an older store. The version
-// file must already have that version.
-func (n *Node) raiseStoreFormat() error {
-	self := n.identity()
-	from := self.Version()
-	if from >= raftcore.OldestRunningVersion {
-		return nil
-	}
-
-	meta, err := loadStoredMetadata(n.kv)
-	if err != nil {
-		return &StorageError{withNodeReplacementHint(err, self.NodeID)}
-	}
-
-	// Earlier versions matched a certificate only by its common name.
-	for _, r := range meta.Access().Rules().List() {
-		if _, ok := acl.DistinguishedNameOf(r.Principal); ok && metadata.ReasonACLNeverMatches(r) == "" {
-			n.cfg.Logger.Warn("an ACL for a distinguished name begins to apply with this upgrade: "+
-				"if you do not want it, run mrctl acl remove", "acl", quote.Printable(r.String()))
-		}
-	}
-
-	b := new(store.Batch)
-	store.PutFormatVersion(b, raftcore.OldestRunningVersion)
-	if err := n.kv.Commit(b, true); err != nil {
-		return &StorageError{err}
-	}
-
-	self.Format = uint32(raftcore.OldestRunningVersion)
-	n.setIdentity(self)
-	n.cfg.Logger.Info("upgraded the data directory: releases before "+oldestRunningRelease+" cannot open it",
-		"from_version", from, "version", self.Version())
-	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/capacity"
+	"github.com/multiraftd/multiraftd/node/internal/metrics"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -32,8 +33,8 @@ type nodeCounters struct {
 	certs    certCounters
 }
 
-func (h *sharedNodeState) counterSources() []counterSource {
-	return []counterSource{
+func (h *sharedNodeState) counterSources() []metrics.CounterSource {
+	return []metrics.CounterSource{
 		h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors,
 		&h.counters.actors.Compaction, &h.counters.actors.Transactions, &h.counters.router, &h.counters.kafka,
 		&h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog,
@@ -44,7 +45,7 @@ func (h *sharedNodeState) counterSources() []counterSource {
 // lostLogLinesCounter exports the number of dropped log lines (Config.LogLinesLost) as a metric.
 type lostLogLinesCounter func() uint64
 
-// Each implements counterSource.
+// Each implements metrics.CounterSource.
 func (l lostLogLinesCounter) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if l != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -34,7 +35,7 @@ func readDevDataDir(dir string) (storedDevCluster, error) {
 			"To start a new cluster, set --data-dir to another directory", dir, fmt.Sprintf(format, args...))}
 	}
 
-	if hasStore(dir) && node.StartSettingsOffline(dir) == "" && strings.HasPrefix(filepath.Base(dir), "node") {
+	if hasStore(dir) && datadir.StartSettings(dir) == "" && strings.HasPrefix(filepath.Base(dir), "node") {
 		return refuse("the directory belongs to one node. If that is a node of a development cluster, use %s",
 			filepath.Dir(filepath.Clean(dir)))
 	}
@@ -55,7 +56,7 @@ func readDevDataDir(dir string) (storedDevCluster, error) {
 			return storedDevCluster{}, err
 		case !isStored:
 			continue
-		case node.StartSettingsOffline(devNodeDir(dir, id)) != "":
+		case datadir.StartSettings(devNodeDir(dir, id)) != "":
 			return refuse("node%d belongs to another cluster, which multiraftd start has run. If it is a node of "+
 				"your development cluster, delete %s",
 				id, filepath.Join(devNodeDir(dir, id), "store", "last-start.json"))
@@ -104,7 +105,7 @@ func readNodeIdentity(dir string) (self store.Node, isStored bool, err error) {
 		return store.Node{}, false, nil
 	}
 
-	kv, err := node.OpenOffline(dir, false)
+	kv, err := datadir.OpenOffline(dir, false)
 	if err != nil {
 		return store.Node{}, false, err
 	}

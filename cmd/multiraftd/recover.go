@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
-	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -139,7 +139,7 @@ func chownContentsToDirOwner(dir string) error {
 // In a dry run, it prints the plan. With --apply, it checks the preconditions and backs up the data
 // directory.
 func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []raftcore.NodeID) (err error) {
-	kv, hasLostTail, err := node.OpenForRecovery(r.dataDir, false)
+	kv, hasLostTail, err := datadir.OpenForRecovery(r.dataDir, false)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []
 		return err
 	}
 
-	r.dataDirBackupPath, err = node.CopyOffline(r.dataDir, r.recoveryPlan.RecoveryNumber.String())
+	r.dataDirBackupPath, err = datadir.MakeSafetyCopy(r.dataDir, r.recoveryPlan.RecoveryNumber.String())
 	return err
 }
 
@@ -187,7 +187,7 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one
 // atomic batch.
 func (r *disasterRecovery) applyRecoveryPlan() (err error) {
-	kv, _, err := node.OpenForRecovery(r.dataDir, true)
+	kv, _, err := datadir.OpenForRecovery(r.dataDir, true)
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 		return err
 	}
 
-	safetyCopy := safetycopy.Dir(r.dataDirBackupPath)
+	safetyCopy := datadir.SafetyCopy(r.dataDirBackupPath)
 	if err := safetyCopy.BeginApply(); err != nil {
 		return err
 	}

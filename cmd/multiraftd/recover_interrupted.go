@@ -7,8 +7,8 @@ import (
 	"io"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 )
 
@@ -22,7 +22,7 @@ func (e *interruptedError) Unwrap() error { return e.DataError }
 
 func (o *recoverOptions) checkNotInterrupted(report *recovery.Report) error {
 	number := report.RecoveryNumber.String()
-	dir := safetycopy.Of(o.dataDir, number)
+	dir := datadir.SafetyCopyOf(o.dataDir, number)
 	if isInterrupted, err := dir.IsInterrupted(); err != nil || !isInterrupted {
 		return err
 	}
@@ -51,18 +51,18 @@ func (r *disasterRecovery) finishInterrupted(result recoveryJSON, stdout io.Writ
 
 func (r *disasterRecovery) syncAndReadmit(result recoveryJSON) error {
 	// The first run may have been killed before its fsync.
-	kv, _, err := node.OpenForRecovery(r.dataDir, true)
+	kv, _, err := datadir.OpenForRecovery(r.dataDir, true)
 	if err != nil {
 		return err
 	}
 	if err := kv.Close(); err != nil {
 		return err
 	}
-	return r.readmit(safetycopy.Dir(result.SafetyCopy))
+	return r.readmit(datadir.SafetyCopy(result.SafetyCopy))
 }
 
-func (r *disasterRecovery) readmit(safetyCopy safetycopy.Dir) error {
-	if err := node.ReadmitOffline(r.dataDir); err != nil {
+func (r *disasterRecovery) readmit(safetyCopy datadir.SafetyCopy) error {
+	if err := datadir.Readmit(r.dataDir); err != nil {
 		return err
 	}
 	return safetyCopy.EndApply()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/transport"
@@ -272,7 +273,7 @@ func (r *disasterRecovery) printStartCommands() {
 		}
 	}
 
-	settings := decodeStartSettings(node.StartSettingsOffline(r.dataDir))
+	settings := decodeStartSettings(datadir.StartSettings(r.dataDir))
 	if settings == nil {
 		settings = &startSettings{Values: map[string]string{"client-addr": self.ClientAddr, "peer-addr": self.PeerAddr}}
 		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are "+

@@ -9,9 +9,9 @@ import (
 	"os"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
-	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/internal/textfile"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -30,7 +30,7 @@ func (o *recoverOptions) buildReport(kv store.KV, hasLostTail bool) (*recovery.R
 		}
 	}
 
-	started, err := safetycopy.HighestStartedCount(o.dataDir)
+	started, err := datadir.HighestStartedRecovery(o.dataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (o *recoverOptions) printReport(out io.Writer) (err error) {
 		return usageErrorf("--report - prints only the report: it cannot be combined with --reports, --lost or --apply")
 	}
 
-	kv, hasLostTail, err := node.OpenForRecovery(o.dataDir, false)
+	kv, hasLostTail, err := datadir.OpenForRecovery(o.dataDir, false)
 	if err != nil {
 		return err
 	}

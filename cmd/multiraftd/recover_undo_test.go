@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/safetycopy"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // safetyCopyOf returns the copy that precedes the node's recovery with the given count. It must hold a store.
 func safetyCopyOf(t *testing.T, dataDir, count string) string {
 	t.Helper()
-	stores, err := filepath.Glob(filepath.Join(dataDir, safetycopy.Prefix+count+"-*", "store"))
+	stores, err := filepath.Glob(filepath.Join(string(datadir.SafetyCopyOf(dataDir, count+"-*")), datadir.StoreDir))
 	if err != nil || len(stores) != 1 {
 		t.Fatalf("copies of the store before recovery %s = %v, %v, want one", count, stores, err)
 	}
@@ -57,7 +57,7 @@ func TestRecoverAgainAfterUndo(t *testing.T) {
 	undoRecovery(t, dir, "1")
 	apply()
 
-	must(t, safetycopy.Dir(safetyCopyOf(t, dir, "1")).BeginApply())
+	must(t, datadir.SafetyCopy(safetyCopyOf(t, dir, "1")).BeginApply())
 	runRecover(ctx, t, c, exitDataDirError, "--data-dir", dir)
 	if out := apply(); !strings.Contains(out, "Finished the interrupted recovery 1-") {
 		t.Errorf("the second run has not finished the interrupted recovery:\n%s", out)

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
@@ -174,7 +174,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	_, awaitThree := startInShell(t, t.TempDir(), line, http3)
 	awaitThree()
 	testkit.Eventually(t, "the joined node has recorded its settings", func() bool {
-		return strings.Contains(node.StartSettingsOffline(newDir), http3)
+		return strings.Contains(datadir.StartSettings(newDir), http3)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	nodes "github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -484,7 +485,7 @@ func (n *recoveredNode) incrementStartNumber() (store.Node, error) {
 	if err != nil || !ok {
 		return self, fmt.Errorf("it has an identity: %v, %w", ok, err)
 	}
-	return nodes.NextStart(n.kv, self)
+	return datadir.NextStart(n.kv, self)
 }
 
 func (n *recoveredNode) tickLoop() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	nodes "github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
@@ -286,7 +287,7 @@ func (n *node) incrementStartNumber() (store.Node, error) {
 		n.sim.failf("disk", "node %d has lost its identity", n.id)
 		return store.Node{}, errNodeDown
 	}
-	return nodes.NextStart(n.disk, self)
+	return datadir.NextStart(n.disk, self)
 }
 
 // tickLoop ticks the node like the production ticker, at the speed of the node's clock.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
@@ -81,7 +81,7 @@ func (y *year) sampleRestart(ctx context.Context, q int) error {
 
 // readMetadataBytes returns the size of the metadata's keys and values on a stopped node.
 func readMetadataBytes(dataDir string) (bytes int, err error) {
-	kv, err := node.OpenOffline(dataDir, false)
+	kv, err := datadir.OpenOffline(dataDir, false)
 	if err != nil {
 		return 0, err
 	}

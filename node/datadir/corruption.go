@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"cmp"
@@ -20,9 +20,9 @@ import (
 // Corruption in any other Raft group stops only the affected replica, which is replaced
 // automatically.
 
-// withNodeReplacementHint adds the commands for replacing the node to a corruption error. Other
+// WithReplacementHint adds the commands for replacing the node to a corruption error. Other
 // errors are returned unchanged.
-func withNodeReplacementHint(err error, id raftcore.NodeID) error {
+func WithReplacementHint(err error, id raftcore.NodeID) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
@@ -49,8 +49,8 @@ func lostTailHint(err error) string {
 		"To give up only the missing writes instead, stop all nodes, and run multiraftd recover --data-dir DIR"
 }
 
-// checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.
-func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
+// CheckMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.
+func CheckMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	v, err := kv.View()
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 
 	marks, err := store.LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
-		return &StorageError{withNodeReplacementHint(err, id)}
+		return &StorageError{WithReplacementHint(err, id)}
 	}
 
 	i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == raftcore.MetadataGroup })
@@ -73,7 +73,7 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	}
 
 	return &StorageError{
-		withNodeReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage),
+		WithReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage),
 			id),
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package diskmonitor
 
 import (
 	"bytes"
@@ -46,7 +46,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 	var free uint64
 	var fault error
 	var said bytes.Buffer
-	w := &diskMonitor{
+	w := &Monitor{
 		dir:              t.TempDir(),
 		preallocate:      preallocateFile,
 		sharedDiskStatus: &actors.Space{},
@@ -56,7 +56,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 
 	reserve := func() int64 {
 		t.Helper()
-		info, err := os.Stat(filepath.Join(w.dir, reserveFileName))
+		info, err := os.Stat(filepath.Join(w.dir, ReserveFileName))
 		if errors.Is(err, fs.ErrNotExist) {
 			return 0
 		}
@@ -81,26 +81,26 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		{900, actors.DiskSpaceEnough, 64 * mib},
 	} {
 		free = step.free * mib
-		w.pollFreeSpace()
+		w.Poll()
 		if level, have := w.sharedDiskStatus.Level(), reserve(); level != step.level || have != step.reserve {
 			t.Fatalf("with %d MiB free, level = %v and reserve file = %d bytes, want %v and %d",
 				step.free, level, have, step.level, step.reserve)
 		}
 	}
 
-	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
+	if err := os.Truncate(filepath.Join(w.dir, ReserveFileName), 5); err != nil {
 		t.Fatal(err)
 	}
 
-	w.pollFreeSpace()
+	w.Poll()
 	if reserve() != 64*mib {
-		t.Fatal("pollFreeSpace() did not restore a truncated reserve file to 64 MiB")
+		t.Fatal("Poll() did not restore a truncated reserve file to 64 MiB")
 	}
 
 	said.Reset()
 	fault = errors.New("planted")
 	for range 3 {
-		w.pollFreeSpace()
+		w.Poll()
 	}
 
 	if w.sharedDiskStatus.Level() != actors.DiskSpaceEnough || strings.Count(said.String(), "planted") != 1 {
@@ -116,7 +116,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 	const total = 256 * mib
 	asked := 0
 	refusal := error(syscall.EOPNOTSUPP)
-	w := &diskMonitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
+	w := &Monitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate: func(*os.File, int64) error {
 			asked++
@@ -125,7 +125,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 
 	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
-		w.pollFreeSpace()
+		w.Poll()
 	}
 
 	var st syscall.Stat_t
@@ -144,7 +144,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 	refusal = syscall.EDQUOT
 	asked = 0
 	for range reserveFileRetryPollCount + 2 {
-		w.pollFreeSpace()
+		w.Poll()
 	}
 
 	if asked != 2 {
@@ -153,12 +153,12 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 }
 
 func TestFreeSpaceQueriesFileSystem(t *testing.T) {
-	free, total, err := freeSpace(t.TempDir())
+	free, total, err := FreeSpace(t.TempDir())
 	if err != nil || free == 0 || total < free {
-		t.Fatalf("freeSpace() = %d free of %d, %v, want 0 < free <= total", free, total, err)
+		t.Fatalf("FreeSpace() = %d free of %d, %v, want 0 < free <= total", free, total, err)
 	}
-	if _, _, err := freeSpace(filepath.Join(t.TempDir(), "nothing")); err == nil {
-		t.Fatal("freeSpace(missing directory) succeeded, want an error")
+	if _, _, err := FreeSpace(filepath.Join(t.TempDir(), "nothing")); err == nil {
+		t.Fatal("FreeSpace(missing directory) succeeded, want an error")
 	}
 }
 
@@ -167,12 +167,12 @@ func TestFreeSpaceQueriesFileSystem(t *testing.T) {
 func TestReserveFileIsNotSparse(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
-	w := &diskMonitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
+	w := &Monitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate:    func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
 	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
-		w.pollFreeSpace()
+		w.Poll()
 	}
 
 	var st syscall.Stat_t

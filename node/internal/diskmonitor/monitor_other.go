@@ -1,6 +1,6 @@
 //go:build !linux
 
-package node
+package diskmonitor
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// freeSpace returns the available and total bytes of the file system that holds dir.
-func freeSpace(dir string) (free, total uint64, err error) {
+// FreeSpace returns the available and total bytes of the file system that holds dir.
+func FreeSpace(dir string) (free, total uint64, err error) {
 	usage, err := vfs.Default.GetDiskUsage(dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("measure the free disk space of %s: %w", dir, err)

@@ -1,4 +1,4 @@
-package node
+package diskmonitor
 
 import (
 	"cmp"
@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// freeSpace returns the available and total bytes of the file system that holds dir.
-func freeSpace(dir string) (free, total uint64, err error) {
+// FreeSpace returns the available and total bytes of the file system that holds dir.
+func FreeSpace(dir string) (free, total uint64, err error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
 		return 0, 0, fmt.Errorf("statfs %s: %w", dir, err)

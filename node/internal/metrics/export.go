@@ -1,4 +1,4 @@
-package node
+package metrics
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // otelMetricProducer passes the node's metrics to the OpenTelemetry SDK at scrape time. The SDK's
 // instruments are not used, because they take a lock and look up attributes on every measurement,
 // and because the SDK has no asynchronous histogram.
-type otelMetricProducer struct{ metrics func() []*metric }
+type otelMetricProducer struct{ metrics func() []*Metric }
 
 // instrumentationScope is the OpenTelemetry scope name of the node's metrics.
 const instrumentationScope = "github.com/multiraftd/multiraftd/node"
@@ -24,31 +24,31 @@ func (p otelMetricProducer) Produce(context.Context) ([]metricdata.ScopeMetrics,
 	out := make([]metricdata.Metrics, len(all))
 	for i, m := range all {
 		out[i] = metricdata.Metrics{
-			Name:        m.otelName(),
-			Description: m.help,
-			Unit:        m.unit(),
+			Name:        m.OTelName(),
+			Description: m.Help,
+			Unit:        m.Unit(),
 			Data:        m.otelAggregation(now),
 		}
 	}
 	return []metricdata.ScopeMetrics{{Scope: instrumentation.Scope{Name: instrumentationScope}, Metrics: out}}, nil
 }
 
-func (m *metric) otelAggregation(now time.Time) metricdata.Aggregation {
-	switch m.kind {
-	case histogram:
+func (m *Metric) otelAggregation(now time.Time) metricdata.Aggregation {
+	switch m.Kind {
+	case KindHistogram:
 		h := metricdata.Histogram[float64]{Temporality: metricdata.CumulativeTemporality}
-		for _, p := range m.points {
+		for _, p := range m.Points {
 			h.DataPoints = append(h.DataPoints, metricdata.HistogramDataPoint[float64]{
 				Attributes:   m.otelAttributes(p),
 				Time:         now,
-				Count:        p.histogramSnapshot.Count(),
-				Bounds:       p.histogramSnapshot.Bounds,
-				BucketCounts: p.histogramSnapshot.Counts,
-				Sum:          p.histogramSnapshot.Sum,
+				Count:        p.Histogram.Count(),
+				Bounds:       p.Histogram.Bounds,
+				BucketCounts: p.Histogram.Counts,
+				Sum:          p.Histogram.Sum,
 			})
 		}
 		return h
-	case counter:
+	case KindCounter:
 		return metricdata.Sum[float64]{
 			DataPoints:  m.otelDataPoints(now),
 			Temporality: metricdata.CumulativeTemporality,
@@ -59,21 +59,21 @@ func (m *metric) otelAggregation(now time.Time) metricdata.Aggregation {
 	}
 }
 
-func (m *metric) otelDataPoints(now time.Time) []metricdata.DataPoint[float64] {
-	points := make([]metricdata.DataPoint[float64], len(m.points))
-	for i, p := range m.points {
-		points[i] = metricdata.DataPoint[float64]{Attributes: m.otelAttributes(p), Time: now, Value: p.value}
+func (m *Metric) otelDataPoints(now time.Time) []metricdata.DataPoint[float64] {
+	points := make([]metricdata.DataPoint[float64], len(m.Points))
+	for i, p := range m.Points {
+		points[i] = metricdata.DataPoint[float64]{Attributes: m.otelAttributes(p), Time: now, Value: p.Value}
 	}
 	return points
 }
 
-func (m *metric) otelAttributes(p metricPoint) attribute.Set {
-	if len(m.labels) == 0 {
+func (m *Metric) otelAttributes(p Point) attribute.Set {
+	if len(m.Labels) == 0 {
 		return *attribute.EmptySet()
 	}
-	kvs := make([]attribute.KeyValue, len(m.labels))
-	for i, l := range m.labels {
-		kvs[i] = attribute.String(l, p.labelValues[i])
+	kvs := make([]attribute.KeyValue, len(m.Labels))
+	for i, l := range m.Labels {
+		kvs[i] = attribute.String(l, p.LabelValues[i])
 	}
 	return attribute.NewSet(kvs...)
 }

@@ -1,4 +1,4 @@
-package node
+package diskmonitor
 
 import (
 	"cmp"
@@ -15,13 +15,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
+const (
+	// PollInterval is the time between two calls of Monitor.Poll.
+	PollInterval = 100 * time.Millisecond
+	// ReserveFileName is the name of the reserve file in the data directory.
+	ReserveFileName = "reserve"
+)
+
 // reserveFileBytesMax is the size of the reserve file, a placeholder that is deleted when the disk
 // is nearly full. The freed space lets the store truncate and delete data. Above all, it lets the
 // store flush its memtable when a node restarts on a full disk.
 const (
 	reserveFileBytesMax = 128 << 20
-	diskPollInterval    = 100 * time.Millisecond
-	reserveFileName     = "reserve"
 	// reserveFileChunkBytes applies if the file system has no fallocate. The node then writes
 	// its reserve file in chunks of this size, one chunk per disk space poll.
 	reserveFileChunkBytes = 4 << 20
@@ -33,10 +38,10 @@ const (
 // reserveFileBytes returns the size of the reserve file on a disk of the given size.
 func reserveFileBytes(totalBytes uint64) uint64 { return min(reserveFileBytesMax, totalBytes/16) }
 
-// diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
+// Monitor polls the free disk space and publishes it to the actors. It also manages the reserve
 // file, which holds disk space for emergencies. The monitor deletes that file when the disk is
 // nearly full, and recreates it when there is enough space again.
-type diskMonitor struct {
+type Monitor struct {
 	dir              string
 	queryFreeSpace   func(dir string) (free, total uint64, err error)
 	preallocate      func(f *os.File, bytes int64) error // preallocates a file; replaced in tests
@@ -53,15 +58,27 @@ type diskMonitor struct {
 	pollsUntilReserveFileRetry int
 }
 
-// pollFreeSpace checks the disk once, and logs an error unless it repeats the previous one.
-func (w *diskMonitor) pollFreeSpace() {
+// New returns a Monitor for the disk that holds dir, which publishes to space. dir is empty for a node
+// with an in-memory store. query is FreeSpace, or a replacement.
+func New(
+	dir string, query func(string) (free, total uint64, err error), space *actors.Space, log *slog.Logger,
+	skipsReserveFile bool,
+) *Monitor {
+	return &Monitor{
+		dir: dir, queryFreeSpace: query, preallocate: preallocateFile, sharedDiskStatus: space, log: log,
+		skipsReserveFile: skipsReserveFile,
+	}
+}
+
+// Poll checks the disk once, and logs an error unless it repeats the previous one.
+func (w *Monitor) Poll() {
 	if err := w.updateSpaceLevel(); err != nil && err.Error() != w.lastLoggedErr {
 		w.lastLoggedErr = err.Error()
 		w.log.Warn("disk space monitoring failed for the data directory", "err", err)
 	}
 }
 
-func (w *diskMonitor) updateSpaceLevel() error {
+func (w *Monitor) updateSpaceLevel() error {
 	free, total, err := w.queryFreeSpace(w.dir)
 	if err != nil {
 		return err
@@ -101,10 +118,10 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	return err
 }
 
-func (w *diskMonitor) reserveFilePath() string { return filepath.Join(w.dir, reserveFileName) }
+func (w *Monitor) reserveFilePath() string { return filepath.Join(w.dir, ReserveFileName) }
 
 // createReserveFile creates the reserve file, or completes a partial one left by a crash.
-func (w *diskMonitor) createReserveFile(bytes int64) error {
+func (w *Monitor) createReserveFile(bytes int64) error {
 	if info, err := os.Stat(w.reserveFilePath()); err == nil && info.Size() >= bytes &&
 		(w.fallocateUnsupported || !isSparse(info)) {
 		return nil
