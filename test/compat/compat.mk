@@ -2,7 +2,7 @@
 
 ##@ Earlier releases
 
-.PHONY: test-upgrade test-upgrade-newest
+.PHONY: test-upgrade test-upgrade-newest stored-fixture
 
 test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd bin/v10/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
 	@test/tools/need mkfs.ext4=e2fsprogs
@@ -12,6 +12,11 @@ test-upgrade-newest: build bin/v10/multiraftd ## do the same from the newest rel
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/compat/upgrade \
 		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate|TestNewPrincipalsNeedFinalize)$$/^v10$$'
 
+stored-fixture: ## write a release's data directories and backup for test/compat/stored (CLUSTER_VERSION=11)
+	$(if $(v$(CLUSTER_VERSION)),,$(error set CLUSTER_VERSION to that of a release in test/compat/compat.mk))
+	$(MAKE) bin/v$(CLUSTER_VERSION)/multiraftd
+	FIXTURE_BIN=$(CURDIR)/bin/v$(CLUSTER_VERSION) go test -count=1 -v -run '^TestGenerateFixture$$' ./test/compat/stored
+
 # The commit of each earlier release, named after its cluster version. The rule below builds these
 # releases from this repository's history.
 v2 := 7d1c418
@@ -19,6 +24,7 @@ v7 := aa49b17
 v8 := 8f61bb0e
 v9 := fd01f1b5
 v10 := 62d9825a
+v11 := 57cef294
 bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
 bin/v%/multiraftd: deps
 	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \

@@ -41,11 +41,23 @@ func WithFakeClock(t *testing.T, test func(t *testing.T)) {
 // days. It uses the fake clock even with TEST_REAL_TIME=1.
 func WithFakeClockUpTo(t *testing.T, limit time.Duration, test func(t *testing.T)) {
 	t.Helper()
+	runOnFakeClock(t, fakeStartTime, limit, test)
+}
+
+// WithFakeClockAt is like WithFakeClock for a test that must start at a given time, which must be
+// after the year 2000. It uses the fake clock even with TEST_REAL_TIME=1.
+func WithFakeClockAt(t *testing.T, start time.Time, test func(t *testing.T)) {
+	t.Helper()
+	runOnFakeClock(t, start, fakeTimeMax, test)
+}
+
+func runOnFakeClock(t *testing.T, start time.Time, limit time.Duration, test func(t *testing.T)) {
+	t.Helper()
 	memoryNetworks.Store(t.Name(), memnet.New())
 	defer memoryNetworks.Delete(t.Name())
 
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(fakeStartTime))
+		time.Sleep(time.Until(start))
 
 		watchdog := time.AfterFunc(limit, func() {
 			debug.SetTraceback("all")
