@@ -308,7 +308,7 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 			once <- err
 		}()
 		testkit.Eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
-		if _, got := n.services.Admitted(); got != int64(11*len(b)) {
+		if _, got := n.services.broker.Admission.InFlight(); got != int64(11*len(b)) {
 			t.Fatalf("Admitted() with 11 pending appends = %d bytes, want %d", got, 11*len(b))
 		}
 

@@ -28,14 +28,14 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 			}
 		}
 
-		brokers := []*broker.Direct{c.nodes[1].services.Direct(0), c.nodes[2].services.Direct(0)}
+		brokers := []*broker.Direct{c.nodes[1].direct(), c.nodes[2].direct()}
 		onOwnNode := func(d *broker.Direct) broker.Assignments {
 			return broker.Assignments{{Nodes: []uint64{d.Node()}}}
 		}
 
 		raise(raftcore.Version8)
-		//lint:ignore SA1019 the released method must keep working
-		must(t, brokers[0].CreateTopic(ctx, "grown", 1, 1, nil, nil))
+		_, err := brokers[0].CreateTopicFromSpec(ctx, broker.TopicSpec{Name: "grown", Partitions: 1, ReplicationFactor: 1})
+		must(t, err)
 		topic, err := brokers[0].Topic("grown")
 		must(t, err)
 

@@ -62,11 +62,11 @@ func testAccessChangeOnLaggingFollower(t *testing.T, change accessChange) {
 
 	visibleTable := &follower.interceptingCore.frozenTable
 	visibleTable.Store(awaitTable(0))
-	must(t, change(ctx, leader.services.Direct(0), "ada"))
+	must(t, change(ctx, leader.direct(), "ada"))
 	afterFirstChange := awaitTable(1)
 
 	result := make(chan error, 1)
-	go func() { result <- change(ctx, follower.services.Direct(0), "bob") }()
+	go func() { result <- change(ctx, follower.direct(), "bob") }()
 	awaitTable(2)
 
 	visibleTable.Store(afterFirstChange)

@@ -18,10 +18,9 @@ func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	n.t.Helper()
 	var l *broker.Led
 	retryWhileRetriable(n.t, func() (err error) {
-		l, err = n.services.Direct(0).Led("t", 0)
+		l, err = n.direct().Led("t", 0)
 		if err == nil {
-			//lint:ignore SA1019 the released method must keep working
-			_, _, err = l.Bounds(ctx)
+			_, err = l.Offsets(ctx)
 		}
 		return err
 	})
@@ -37,8 +36,7 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(t, err)
-	//lint:ignore SA1019 the released method must keep working
-	a, err := l.Append(ctx, b)
+	a, err := l.AppendWithOptions(ctx, b, broker.AppendOptions{})
 	must(t, err)
 	_, err = a.Wait(ctx)
 	must(t, err)

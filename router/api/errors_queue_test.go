@@ -191,7 +191,7 @@ func (r *rpcErrorFixture) addQueueResourceCases() {
 		r.setDefaultQuota(r.ctx, &v1.UserQuota{ReadBytes: 1})
 		defer r.setDefaultQuota(r.ctx, &v1.UserQuota{})
 
-		r.services.Direct(0).Quotas().Count(access.ContextWithCaller(r.ctx, access.Caller{}), access.Reads, 3600)
+		r.direct().Quotas().Count(access.ContextWithCaller(r.ctx, access.Caller{}), access.Reads, 3600)
 		return r.invoke(r.ctx, &v1.ReceiveRequest{Group: "g"})
 	})
 

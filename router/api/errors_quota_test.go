@@ -38,7 +38,7 @@ func (r *rpcErrorFixture) addClientQuotaCases() {
 			setRate(1)
 			defer setRate(0)
 
-			r.services.Direct(0).Quotas().Count(access.ContextWithCaller(r.ctx, access.Caller{}), access.Mutations,
+			r.direct().Quotas().Count(access.ContextWithCaller(r.ctx, access.Caller{}), access.Mutations,
 				3600)
 			return r.invoke(r.ctx, req)
 		})

@@ -25,6 +25,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
@@ -397,7 +398,7 @@ func (n *testNode) close() {
 }
 
 func (n *testNode) inFlightProposalCount() int64 {
-	items, _ := n.services.Admitted()
+	items, _ := n.services.broker.Admission.InFlight()
 	return items
 }
 
@@ -488,4 +489,9 @@ func topicWithoutHostedReplicas(req *multiraftv1.CreateTopicRequest) *metav1.Top
 		})
 	}
 	return topic
+}
+
+// direct returns the handle through which the Kafka protocol server calls the node's broker.
+func (n *testNode) direct() *broker.Direct {
+	return n.services.broker.NewDirect(partialRequestBytesMax)
 }

@@ -24,7 +24,7 @@ func callCoordinator[T any](
 	}
 
 	done := make(chan result, 1)
-	n.services.Direct(0).Coordinate(group, newRequest(func(v T, err error) { done <- result{v, err} }))
+	n.direct().Coordinate(group, newRequest(func(v T, err error) { done <- result{v, err} }))
 	select {
 	case r := <-done:
 		return r.value, r.err
@@ -39,7 +39,7 @@ func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (coord
 	c.t.Helper()
 	testkit.Eventually(c.t, "a node coordinates the group", func() bool {
 		for _, n := range c.nodes {
-			if n.services.Direct(0).Coordinates(group) {
+			if n.direct().Coordinates(group) {
 				coordinatorNode = n
 			}
 		}

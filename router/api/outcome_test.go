@@ -213,6 +213,6 @@ func TestOutcomeOfMoveWithoutLocalTopic(t *testing.T) {
 		c.nodes[leader].createTopic(ctx, "t", 1, 3)
 		other.interceptingCore.frozenTable.Store(withoutTopic)
 
-		must(t, other.services.Direct(0).Move(ctx, "t", 0, []uint64{3, 2, 1}))
+		must(t, other.direct().Move(ctx, "t", 0, []uint64{3, 2, 1}))
 	})
 }

@@ -286,7 +286,7 @@ func TestQueueLimitOnOneNode(t *testing.T) {
 
 		n.receiveOne(ctx, "q9999")
 		testkit.Eventually(t, "the node monitors every queue", func() bool {
-			return len(n.services.QueueReport().Partitions) == metadata.ShareGroupsMax
+			return len(n.services.broker.QueueAdmin.LocalReport().Partitions) == metadata.ShareGroupsMax
 		})
 	})
 }

@@ -33,7 +33,7 @@ func (r *rpcErrorFixture) addQuotaCases() {
 		return func() error {
 			r.setDefaultQuota(r.ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
 			defer r.setDefaultQuota(r.ctx, &multiraftv1.UserQuota{})
-			r.services.Direct(0).Quotas().Count(nobody, use, 3600)
+			r.direct().Quotas().Count(nobody, use, 3600)
 			return call()
 		}
 	}
@@ -63,7 +63,7 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		}
 
 		owed := func(n *testNode, use access.Use) time.Duration {
-			return n.services.Direct(0).Quotas().Owed(access.ContextWithCaller(ctx, access.Caller{User: "ada"}), use)
+			return n.direct().Quotas().Owed(access.ContextWithCaller(ctx, access.Caller{User: "ada"}), use)
 		}
 		at, other := c.nodes[1], c.nodes[2]
 		if firstPartitionReplica(at) == nil {
