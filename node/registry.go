@@ -18,7 +18,6 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 		Recovery:    h.self.Recovery,
 		Conn:        h.grpcServices.Inside(),
 		Meta:        func() *metadata.State { return h.core.Table().Meta },
-		Version:     h.core.Version,
 		Gate:        h.authorizer,
 		Parse:       formats.Parse,
 		Logger:      h.cfg.Logger,

@@ -262,12 +262,3 @@ func TestRegistryWithFullDisk(t *testing.T) {
 		f.through(1).run(`POST /subjects/b/versions {$int} => 200 {"id":2}`)
 	})
 }
-
-func TestRegistryWritesNeedVersion9(t *testing.T) {
-	withRegistry(t, 1, func(_ *testing.T, f *registryFixture) {
-		f.through(1).registerAbove("a", 0)
-		f.withFaults(func(cfg *registryapi.Config) { cfg.Version = func() raftcore.Version { return 8 } }).run(
-			`GET /subjects => 200 ["a"]`,
-			`POST /subjects/b/versions {$int} => 422 mrctl cluster finalize`)
-	})
-}

@@ -11,8 +11,6 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/node/internal/registryapi"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 )
@@ -172,24 +170,5 @@ func TestRegistryDoesNotInheritMalformedMetadata(t *testing.T) {
 		c.run(`POST /subjects/a/versions {$long} => 200 {"id":3}`, `GET /schemas/ids/3 => 200 {$long}`,
 			`PUT /mode?force=true {"mode":"IMPORT"} => 200 IMPORT`)
 		f.wantHealthyWithNote("mrctl schema mode READWRITE")
-	})
-}
-
-// A node of an earlier release would serve the same ID with the map entry counted.
-func TestRegistryCountsMapEntriesBeforeVersion10(t *testing.T) {
-	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
-		c := f.withFaults(func(cfg *registryapi.Config) {
-			cfg.Version = func() raftcore.Version { return raftcore.Version9 }
-		})
-		c.run(`POST /subjects/a/versions {$file} => 200 {"id":1}`, `POST /subjects/a {$python} => 200 "id":1`)
-
-		c = f.through(1)
-		c.run(`POST /subjects/b/versions {$file} => 200 {"id":2}`, `GET /schemas/ids/2 => 200 message M`,
-			// An earlier mrctl would count the entry in the text.
-			`GET /schemas/ids/2?deleted=true => 200 "schema":"Cg`)
-		f.wantHealthyWithNote("IDs 1 are ambiguous")
-		if got := c.nestedMessages(1) + ", " + c.nestedMessages(2); got != "XEntry A, A XEntry" {
-			t.Errorf("nested messages before and after version 10 = %s, want XEntry A, A XEntry", got)
-		}
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -31,16 +30,15 @@ func (c *singleAppendConn) Invoke(ctx context.Context, method string, req, resp 
 	return err
 }
 
-func (f *registryFixture) abandonFirstID(clusterVersion raftcore.Version) {
+func (f *registryFixture) abandonFirstID() {
 	f.withFaults(func(cfg *registryapi.Config) {
 		cfg.Conn = &singleAppendConn{ClientConnInterface: cfg.Conn}
-		cfg.Version = func() raftcore.Version { return clusterVersion }
 	}).run(`POST /subjects/a/versions {$int} => 503 second append`)
 }
 
-func TestRegistryReservesBeforeFinalization(t *testing.T) {
+func TestRegistryKeepsAbandonedReservation(t *testing.T) {
 	withRegistry(t, 1, func(_ *testing.T, f *registryFixture) {
-		f.abandonFirstID(raftcore.Version9)
+		f.abandonFirstID()
 		f.through(1).run(
 			`POST /subjects/b/versions {$long} => 200 {"id":2}`,
 			`POST /subjects/a/versions {$int} => 200 {"id":1}`)
@@ -49,7 +47,7 @@ func TestRegistryReservesBeforeFinalization(t *testing.T) {
 
 func TestImportOfReservedIDNeedsAllNodes(t *testing.T) {
 	withRegistry(t, 3, func(t *testing.T, f *registryFixture) {
-		f.abandonFirstID(raftcore.Version10)
+		f.abandonFirstID()
 		f.Stop(3)
 		testkit.AdvanceClock(t, 10*time.Second)
 		f.through(1, 2).run(

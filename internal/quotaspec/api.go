@@ -48,12 +48,6 @@ func (c Change) ToAPI() *multiraftv1.ClientQuota {
 	return q
 }
 
-// NeedsVersion11 reports whether the change has more than the byte rates of a user.
-func (c Change) NeedsVersion11() bool {
-	return c.HasClientID || slices.ContainsFunc(slices.Collect(maps.Keys(c.Values)),
-		func(k Key) bool { return !k.IsByteRate() })
-}
-
 // Table holds the limits of all entities that have any.
 type Table map[Entity]Limits
 

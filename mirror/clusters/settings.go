@@ -14,7 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -71,7 +70,6 @@ func SettingsToCopy(
 	_, normalized, err := settings.ApplyChanges(settings.TopicProperties{
 		ReplicationFactor: int(cluster.GetDefaultReplicas()),
 		RecordBytesMax:    int(cluster.GetRecordBytesMax()),
-		ClusterVersion:    max(raftcore.FeatureMirror.Version(), raftcore.Version(cluster.GetClusterVersion())),
 	}, changes)
 	if err != nil {
 		return nil, fmt.Errorf("copy the settings of the source topic: %w", err)

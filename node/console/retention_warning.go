@@ -7,17 +7,15 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // implicitRetentionWarnings returns the warnings for the form that edits a setting of topic t. They
 // name the retention limits that the form can introduce without the user typing them.
-func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore.Version) (warnings []string) {
+func implicitRetentionWarnings(t *metav1.Topic, setting string) (warnings []string) {
 	topic := settings.TopicProperties{
 		Config:            t.GetConfig(),
 		ReplicationFactor: int(t.GetReplicas()),
-		ClusterVersion:    version,
 	}
 
 	check := func(action string, set map[string]string, reset ...string) {

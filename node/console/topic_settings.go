@@ -35,7 +35,6 @@ func (a topicAdminPages) topicProperties(v *visitor, t *metav1.Topic) (settings.
 		Config:            t.GetConfig(),
 		ReplicationFactor: int(t.GetReplicas()),
 		RecordBytesMax:    int(described.GetRecordBytesMax()),
-		ClusterVersion:    a.console.cfg.Meta().Version(),
 		MessageMaxBytes:   defaults[settings.MessageMaxBytes],
 		LeadersPreference: defaults[topicsetting.LeadersPreference],
 	}, err
@@ -143,7 +142,7 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		f.SubmitLabel = "Review change"
 		f.SubmitURL = topicURL(r.URL.Path, t, "setting", s.Name, "review", 1)
 		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
-		f.Text = append(f.Text, implicitRetentionWarnings(t, s.Name, a.console.cfg.Meta().Version())...)
+		f.Text = append(f.Text, implicitRetentionWarnings(t, s.Name)...)
 	}
 	return f, nil
 }

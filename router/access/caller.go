@@ -41,7 +41,7 @@ type Caller struct {
 	// it.
 	PassedOn bool
 	// PassedOnPassword is set if the caller logged in with a password on the node that forwarded
-	// the request. Builds that predate cluster version 8 do not send this flag.
+	// the request.
 	PassedOnPassword bool
 }
 

@@ -5,15 +5,8 @@ import (
 	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
-
-func (c *testMetadata) finalize() {
-	c.t.Helper()
-	raise := &metav1.RaiseVersion{Version: uint32(raftcore.Version11)}
-	c.applyCommand(&metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: raise}})
-}
 
 func certificateHolder(t *testing.T, subject string) Caller {
 	name, ok := acl.ParseDistinguishedName(subject)
@@ -25,7 +18,6 @@ func certificateHolder(t *testing.T, subject string) Caller {
 
 func TestAdminCertificateNeedsCommonName(t *testing.T) {
 	m := newTestMetadata(t)
-	m.finalize()
 	for subject, want := range map[string]bool{"CN=root,O=Shop": true, "O=Shop": false} { // order does not matter
 		gate := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:" + subject}})
 		if got := gate.IsAdmin(certificateHolder(t, subject)); got != want {
@@ -45,9 +37,7 @@ func TestQuotaAppliesToDistinguishedName(t *testing.T) {
 			t.Errorf("callerRate(%s, %q) = %v of %q, want %v of %q", subject, clientID, rate, key.User, want, wantUser)
 		}
 	}
-	wantRate("CN=eve,O=Shop", "", "eve", 2000)
 
-	m.finalize()
 	m.applyAccessChange(&metav1.ChangeAccess{ClientQuotas: []*metav1.ClientQuota{
 		{User: new("eve"), ClientId: new("export"), ProducerByteRate: 3000},
 		{User: new("CN=eve,O=Lab"), ClientId: new("export"), ProducerByteRate: 4000},

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -29,15 +28,14 @@ type DeniedError struct {
 }
 
 // resourceToGrant returns the resource that a denial names. The subject of a topic's keys or values
-// is usually granted with that topic, and an earlier cluster version has no other way.
+// is usually granted with that topic.
 func (g *Gate) resourceToGrant(r acl.Resource) acl.Resource {
 	if r.Kind != acl.Subject || !g.On() {
 		return r
 	}
 
 	topic := acl.TopicOfSubject(r.Name)
-	prefersTopic := topic != r.Name || !g.cfg.Meta().Version().Has(raftcore.FeatureSubjectACLs)
-	if prefersTopic && metadata.ValidateTopicName(topic) == nil {
+	if topic != r.Name && metadata.ValidateTopicName(topic) == nil {
 		return acl.Resource{Kind: acl.Topic, Name: topic}
 	}
 	return acl.Resource{Kind: acl.Subject, Name: acl.ExactSubjectName(r.Name)}

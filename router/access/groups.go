@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
@@ -87,9 +86,7 @@ func (g *Gate) aclCallerWith(c Caller, record *metav1.User) acl.Caller {
 		who.Groups = new(acl.Groups(slices.Concat(who.Groups.All(), groupPrincipals(names))))
 	}
 
-	if c.Certificate != (acl.DistinguishedName{}) && g.cfg.Meta().Version().Has(raftcore.FeatureDistinguishedNames) {
-		who.Certificate = c.Certificate
-	}
+	who.Certificate = c.Certificate
 	return who
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -221,8 +220,7 @@ func (q *Quotas) recordThrottling(ctx context.Context, use Use, amount int, wait
 // callerRate returns the caller's meter and its rate per second; 0 means no quota. Cluster nodes
 // have no quota. All unauthenticated callers count as one user.
 func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
-	meta := q.clusterMetadata()
-	a := meta.Access()
+	a := q.clusterMetadata().Access()
 	presence := q.presence(a)
 	if !presence.exists[use] {
 		return meterKey{}, 0
@@ -233,11 +231,7 @@ func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
 		return meterKey{}, 0
 	}
 
-	var spellings []string
-	if meta.Version().Has(raftcore.FeatureDistinguishedNames) {
-		spellings = presence.spellings[who.Certificate]
-	}
-	return meterOf(a, who.Name(), spellings, who.ClientID, use)
+	return meterOf(a, who.Name(), presence.spellings[who.Certificate], who.ClientID, use)
 }
 
 // meterOf returns the meter of a client and its rate. As in Kafka, the clients that share a meter

@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
+func TestCIDRACLRequiresOptIn(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
@@ -24,19 +23,8 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 			return err
 		}
 
-		wantReason(t, add(false, true), reason.UpgradeIncomplete)
-		_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{
-			AuthenticationRequired: new(true),
-		})
-		wantReason(t, err, reason.UpgradeIncomplete)
-
-		g.core.Raise(raftcore.Version8)
-		testkit.Eventually(t, "the cluster is at version 8", func() bool {
-			return g.core.Version() >= raftcore.Version8
-		})
-
 		// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
-		// in older builds, and an older mrctl that restores it must not grant access by accident.
+		// in older builds, and restoring it must not grant access by accident.
 		wantReason(t, add(false, false), reason.InvalidArgument)
 		must(t, add(false, true))
 		must(t, add(true, false))
@@ -45,7 +33,7 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 		// so restoring it would grant access by accident.
 		inactive := parseACL("read topic:orders", false)
 		inactive.Host = "::ffff:127.0.0.1"
-		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
+		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
 			Add: []*multiraftv1.AccessRule{inactive},
 		})
 		wantReason(t, err, reason.InvalidArgument)

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -27,15 +26,8 @@ func (r *rpcErrorFixture) autoCreateBlockCalls(name string) map[string]func() er
 	}
 }
 
-func (r *rpcErrorFixture) addPreUpgradeAutoCreateCases() {
-	for rpc, call := range r.autoCreateBlockCalls("u") {
-		r.addCase(rpc, reason.UpgradeIncomplete, call)
-	}
-}
-
 func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	r.addCase("AdminService.BlockAutoCreate", reason.InvalidArgument, func() error {
-		r.enableAutoCreateBlocks()
 		_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{
 			Blocks: make([]*multiraftv1.AutoCreateBlock, metadata.AutoCreateBlocksPerCommandMax+1),
 		})
@@ -49,13 +41,6 @@ func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	}
 }
 
-func (n *testNode) enableAutoCreateBlocks() {
-	n.core.Raise(raftcore.FeatureAutoCreateBlocklist.Version())
-	testkit.Eventually(n.t, "the version has risen", func() bool {
-		return n.core.Version().Has(raftcore.FeatureAutoCreateBlocklist)
-	})
-}
-
 // The test checks the blocklist of topic names that must not be created automatically:
 //   - The metadata leader enforces the blocklist, because the requesting node's copy may be stale.
 //   - ListAutoCreateBlocks returns only the names that the caller may describe.
@@ -64,7 +49,6 @@ func TestAutoCreateBlocklist(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
-		g.enableAutoCreateBlocks()
 		root := g.contextAs("root")
 		_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{
 			Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}},

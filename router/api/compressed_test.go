@@ -10,7 +10,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -53,19 +52,9 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
 			})
 			must(t, err)
-			if desc.GetTakesCompressed() {
-				t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
+			if !desc.GetTakesCompressed() {
+				t.Errorf("node %d: Describe().TakesCompressed = false, want true", n.id)
 			}
-			n.core.Raise(raftcore.Version4)
-		}
-
-		for _, n := range c.nodes {
-			testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
-				desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{
-					Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic},
-				})
-				return err == nil && desc.GetTakesCompressed()
-			})
 		}
 
 		var sent [][]byte
@@ -118,8 +107,6 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
 		topic := n.createTopic(ctx, "t", 1, 1)
-		n.core.Raise(raftcore.Version4)
-		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
 
 		big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)),
 			recordbatch.Zstd)

@@ -32,7 +32,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 
 		turn := 0
 		// callAnyNode runs a call and retries it, each time on a different node, until no election is

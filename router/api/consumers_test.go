@@ -14,13 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// enableConsumerGroups raises the cluster version and waits until the nodes serve consumer groups.
-func enableConsumerGroups(t *testing.T, nodes ...*testNode) {
+// awaitCoordinators waits until the nodes serve consumer groups.
+func awaitCoordinators(t *testing.T, nodes ...*testNode) {
 	t.Helper()
-	for _, n := range nodes {
-		n.core.Raise(raftcore.Version4)
-	}
-
 	for _, n := range nodes {
 		testkit.Eventually(t, "consumer groups are coordinated", func() bool {
 			_, err := multiraftv1.NewConsumerServiceClient(n.clientConn).ListConsumerGroups(testkit.Context(t),
@@ -41,7 +37,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 
 		groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 		for i, g := range groups {
@@ -89,7 +85,7 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 		st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		must(t, err)
 
@@ -165,7 +161,7 @@ func (r *rpcErrorFixture) addConsumerGroupCases() {
 
 	beyond := uint32(1000)
 	r.addCase("ConsumerService.ListConsumerGroups", reason.InvalidArgument, func() error {
-		enableConsumerGroups(r.t, r.testNode)
+		awaitCoordinators(r.t, r.testNode)
 		return list(&beyond)()
 	})
 

@@ -41,11 +41,6 @@ func TestDirectAccessChangeWaitsUntilApplied(t *testing.T) {
 func testAccessChangeOnLaggingFollower(t *testing.T, change accessChange) {
 	ctx := testkit.Context(t)
 	c := newCluster(t, 2)
-	for _, n := range c.nodes {
-		n.core.Raise(raftcore.Version8)
-		testkit.Eventually(t, "the node is at version 8", func() bool { return n.core.Version() >= raftcore.Version8 })
-	}
-
 	leader := c.nodes[1]
 	follower := c.nodes[2]
 	if h, _ := leader.core.Table().Hosted(raftcore.MetadataGroup); h.Board.Load().Leader != leader.id {

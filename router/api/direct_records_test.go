@@ -42,7 +42,7 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 	must(t, err)
 }
 
-func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
+func TestTimestampLookup(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
@@ -52,8 +52,6 @@ func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
 		l := n.awaitPartitionLeadership(ctx)
 		appendWithTimestamps(ctx, t, l, 10, 50)
 		appendWithTimestamps(ctx, t, l, 20)
-		n.core.Raise(raftcore.Version4)
-		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
 		appendWithTimestamps(ctx, t, l, 30)
 		if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
 			t.Errorf("FirstSince(20) = %+v, %v, %v, want offset 1 with timestamp 50", got, ok, err)

@@ -71,9 +71,7 @@ var statusByReason = [reason.Count]struct {
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.PackNotLost:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
-	// BuildTooOld must map to a retriable code. It is sent to nodes on old builds. If a build that
-	// supports only cluster version 2 got a permanent error, it would wrongly advise the operator
-	// to remove its node.
+	// BuildTooOld is retriable, because the node can register once it runs a later build.
 	reason.BuildTooOld:       {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 

@@ -46,14 +46,6 @@ func (r *rpcErrorFixture) userAndACLCalls() map[string]func() error {
 	}
 }
 
-// addAccessCasesBeforeUpgrade adds the cases in which user and ACL RPCs fail because the cluster
-// version is too low. Call it before adding any case that raises the version.
-func (r *rpcErrorFixture) addAccessCasesBeforeUpgrade() {
-	for rpc, call := range r.userAndACLCalls() {
-		r.addCase(rpc, reason.UpgradeIncomplete, call)
-	}
-}
-
 func (r *rpcErrorFixture) addUserAndACLCases() {
 	client := multiraftv1.NewAccessServiceClient(r.clientConn)
 	end := func(_ any, err error) error { return err }
@@ -73,8 +65,6 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 		return func() error { return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: rules})) }
 	}
 	r.addCase("AccessService.CreateUser", reason.UserExists, func() error {
-		r.core.Raise(raftcore.Version5)
-		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version5 })
 		must(r.t, create("ada")())
 		return create("ada")()
 	})

@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -21,7 +20,6 @@ func (r *rpcErrorFixture) setDefaultCall(name, value string) func() error {
 func (r *rpcErrorFixture) addDefaultsCases() {
 	r.addCase(alterDefaultsRPC, reason.InvalidArgument, r.setDefaultCall("num.partitions", "0"))
 	r.addCase(alterDefaultsRPC, reason.NotEnoughNodes, func() error {
-		r.raiseVersionAndWait(raftcore.FeatureClusterDefaults.Version())
 		return r.setDefaultCall("default.replication.factor", "7")()
 	})
 	r.addReplicaErrorCases(alterDefaultsRPC, r.setDefaultCall("num.partitions", "2"))

@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -19,7 +18,6 @@ func (r *rpcErrorFixture) cancelDemotion(id uint64) func() error {
 // addDemotionCases raises the cluster version to 11, so call it after the cases that need a lower one.
 func (r *rpcErrorFixture) addDemotionCases() {
 	r.addReplicaErrorCases(demoteNodeRPC, func() error {
-		r.raiseVersionAndWait(raftcore.FeatureDemotion.Version())
 		return r.cancelDemotion(1)()
 	})
 	r.addCase(demoteNodeRPC, reason.InvalidArgument, r.cancelDemotion(0))

@@ -76,8 +76,6 @@ func (r *rpcErrorFixture) addAppendCases() {
 	r.addCase("LogService.AppendOnce", reason.BatchTooLarge, call(newAppendItem(0, r.topicID, 0, long)))
 	r.addCase("LogService.AppendOnce", reason.BatchTooLarge, r.withReplicaError(actors.ErrPayloadTooLarge, call(good)))
 	r.addCase("LogService.AppendOnce", reason.InvalidBatch, call(newAppendItem(0, r.topicID, 0, good.GetBatch()[:50])))
-	r.addCase("LogService.AppendOnce", reason.UpgradeIncomplete,
-		call(newAppendItem(0, r.topicID, 0, compressedBatch(r.t, recordbatch.Zstd))))
 	r.addCase("LogService.AppendOnce", reason.CorruptBatch, call(newAppendItem(0, r.topicID, 0, corrupt)))
 	r.addCase("LogService.AppendOnce", reason.UnknownTopic, call(newAppendItem(0, 99, 0, good.GetBatch())))
 	r.addCase("LogService.AppendOnce", reason.UnknownPartition, call(newAppendItem(0, r.topicID, 1, good.GetBatch())))

@@ -48,8 +48,7 @@ func (r *rpcErrorFixture) mirrorCall(conn grpc.ClientConnInterface, req proto.Me
 // newFollowingFixture returns a node whose topic has one record and follows a source.
 func newFollowingFixture(t *testing.T) *rpcErrorFixture {
 	r := newErrorFixture(t)
-	r.raiseVersionAndWait(raftcore.FeatureMirror.Version())
-	enableConsumerGroups(t, r.testNode)
+	awaitCoordinators(t, r.testNode)
 
 	_, err := r.services.StartMirror(r.ctx, &multiraftv1.StartMirrorRequest{TopicId: r.topicID, Source: testSource})
 	must(t, err)
@@ -60,8 +59,6 @@ func newFollowingFixture(t *testing.T) *rpcErrorFixture {
 // addMirrorCases uses separate nodes, because the other cases need a writable topic.
 func (r *rpcErrorFixture) addMirrorCases() {
 	m := newFollowingFixture(r.t)
-	notUpgraded := newErrorFixture(r.t)
-	enableConsumerGroups(r.t, notUpgraded.testNode)
 	add := func(conn grpc.ClientConnInterface, want reason.Reason, requests ...proto.Message) {
 		for _, req := range requests {
 			rpc, call := m.mirrorCall(conn, req)
@@ -70,7 +67,6 @@ func (r *rpcErrorFixture) addMirrorCases() {
 	}
 
 	list, report := &multiraftv1.ListMirrorsRequest{}, &multiraftv1.ReportMirrorsRequest{}
-	add(notUpgraded.clientConn, reason.UpgradeIncomplete, append(mirrorWrites(notUpgraded.topicID), list, report)...)
 	stopped := newFollowingFixture(r.t)
 	stopped.services.Close()
 	add(stopped.clientConn, reason.Stopping, append(mirrorWrites(stopped.topicID), list, report)...)

@@ -64,6 +64,7 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 			StoreId:    "gone",
 			ClientAddr: "a:1",
 			PeerAddr:   "a:2",
+			Rules:      uint32(raftcore.LatestSupportedVersion),
 		})
 		must(r.t, err)
 		must(r.t, remove(resp.GetNodeId())())
@@ -134,7 +135,7 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 			StoreId:    "old",
 			ClientAddr: "a:1",
 			PeerAddr:   "a:2",
-			Rules:      uint32(raftcore.Version2),
+			Rules:      uint32(raftcore.OldestRunningVersion),
 		})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the old node is known", func() bool {
@@ -163,29 +164,6 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		}
 	}
 
-	r.addCase("AdminService.AlterTopic", reason.UpgradeIncomplete, alter(1))
-	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
-			Name:       "set",
-			Partitions: 1,
-			Replicas:   1,
-			RequestId:  make([]byte, 16),
-			Settings:   []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
-		})
-		return err
-	})
-
-	r.addCase("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{
-			Name:         "later",
-			Partitions:   1,
-			Replicas:     1,
-			RequestId:    make([]byte, 16),
-			FirstOffsets: []int64{5},
-		})
-		return err
-	})
-
 	extend := func() error {
 		_, err := r.adminClient.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{
 			Topic:      &multiraftv1.AddPartitionsRequest_Name{Name: "t"},
@@ -194,7 +172,6 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		return err
 	}
 
-	r.addCase("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
 	// The first call raises the store's version before its proposal fails.
 	r.addCase("AdminService.FinalizeUpgrade", reason.OutcomeUnknown, r.withReplicaError(actors.ErrStopped, finalize))
 	r.addReplicaErrorCases("AdminService.FinalizeUpgrade", finalize)
@@ -217,21 +194,6 @@ func (r *rpcErrorFixture) unpinPartitionCall(topic string, partition uint32) fun
 		})
 		return err
 	}
-}
-
-func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
-	r.addCase("AdminService.SetRebalancing", reason.UpgradeIncomplete, r.setRebalancing)
-	r.addCase("AdminService.SetSealing", reason.UpgradeIncomplete, r.setSealing)
-	r.addCase(demoteNodeRPC, reason.UpgradeIncomplete, r.cancelDemotion(1))
-	r.addCase("AdminService.DeleteRecords", reason.UpgradeIncomplete, r.deleteRecords(r.topicID, 0, 0))
-	r.addCase(claimRemoteRPC, reason.UpgradeIncomplete, r.claimRemoteStorage)
-	r.addCase(verifyRemoteRPC, reason.UpgradeIncomplete, r.verifyRemoteCall("t", 0, 0))
-	r.addCase(alterDefaultsRPC, reason.UpgradeIncomplete, r.setDefaultCall("num.partitions", "2"))
-	r.addCase("AdminService.UnpinPartitions", reason.UpgradeIncomplete, r.unpinPartitionCall("t", 0))
-	r.addCase("AdminService.DescribeRebalancing", reason.UpgradeIncomplete, func() error {
-		_, err := r.adminClient.DescribeRebalancing(r.ctx, &multiraftv1.DescribeRebalancingRequest{})
-		return err
-	})
 }
 
 // addRebalancingCases adds the error cases for replica rebalancing. Call it after adding the cases

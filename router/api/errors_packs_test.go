@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -31,7 +30,6 @@ func (r *rpcErrorFixture) addCorruptPackCases() {
 	r.addCase(dropRPC, reason.PackNotLost, func() error {
 		// This case stores a record, so it needs its own node.
 		n := newSingleNode(r.t)
-		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(r.ctx, "t", 1, 1)
 		n.compactImmediately(r.ctx, topic)
 		n.appendKeyedValues(r.ctx, topic, "a=1")

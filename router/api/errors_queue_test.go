@@ -72,14 +72,10 @@ func (r *rpcErrorFixture) addRequests(want reason.Reason, requests ...proto.Mess
 	}
 }
 
-// addQueueCases uses separate nodes, because the other cases begin at an earlier cluster version.
+// addQueueCases uses a separate node, because it deletes the topic.
 func (r *rpcErrorFixture) addQueueCases() {
-	old := newErrorFixture(r.t)
-	old.addRequests(reason.UpgradeIncomplete, requestsToQueue("q", old.topicID)...)
-	old.addRequests(reason.UpgradeIncomplete, append(queueSubscribers("q", "t")[:2], &v1.ListQueuesRequest{})...)
-
 	q := newErrorFixture(r.t)
-	enableQueues(r.t, q.testNode)
+	awaitCoordinators(r.t, q.testNode)
 	q.createQueue(q.ctx, "g", "t")
 	receipt := q.receiveOne(q.ctx, "g").GetReceipt()
 
@@ -107,7 +103,7 @@ func (r *rpcErrorFixture) addQueueCases() {
 		q.deleteTopicAndWait(q.ctx, q.topicID, false)
 		return q.invoke(q.ctx, acceptRequest("g", receipt))
 	})
-	r.cases = slices.Concat(r.cases, old.cases, q.cases)
+	r.cases = slices.Concat(r.cases, q.cases)
 }
 
 func (r *rpcErrorFixture) addInvalidQueueCases() {

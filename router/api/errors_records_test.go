@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -24,7 +23,6 @@ func (r *rpcErrorFixture) addDeleteRecordsCases() {
 	r.addCase(rpc, reason.InvalidArgument, func() error {
 		// This case needs a compacted topic, and therefore its own node.
 		n := newSingleNode(r.t)
-		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(r.ctx, "t", 1, 1)
 		n.compactImmediately(r.ctx, topic)
 

@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func (r *rpcErrorFixture) setSealing() error {
@@ -13,7 +12,6 @@ func (r *rpcErrorFixture) setSealing() error {
 // addSealingCases raises the cluster version to 10, so call it after the cases that need a lower one.
 func (r *rpcErrorFixture) addSealingCases() {
 	r.addReplicaErrorCases("AdminService.SetSealing", func() error {
-		r.raiseVersionAndWait(raftcore.FeatureSealedFiles.Version())
 		return r.setSealing()
 	})
 }

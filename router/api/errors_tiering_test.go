@@ -2,7 +2,6 @@ package api
 
 import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -24,7 +23,6 @@ func (r *rpcErrorFixture) verifyRemoteCall(topic string, partition uint32, offse
 // addTieringCases raises the cluster version to 10, so call it after the cases that need a lower one.
 func (r *rpcErrorFixture) addTieringCases() {
 	r.addCase(claimRemoteRPC, reason.InvalidArgument, func() error {
-		r.raiseVersionAndWait(raftcore.FeatureTieredStorage.Version())
 		return r.claimRemoteStorage() // the node has no remote storage
 	})
 	r.addReplicaErrorCases(claimRemoteRPC, r.claimRemoteStorage, reason.OutcomeUnknown)

@@ -191,8 +191,7 @@ func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, connLo
 func translateRemoteError(n raftcore.NodeID, f *rpcError) *rpcError {
 	switch f.reason {
 	case reason.Stopping:
-		// Keep the words "is shutting down". The Go client searches for them, because a stopping
-		// coordinator of an earlier release may have proposed the request.
+		// Keep the words "is shutting down". The Go client of release 0.6.0 searches for them.
 		return rpcErrorf(reason.NoLeader, "the leader, node %d, is shutting down", n)
 	case reason.WrongCluster:
 		return rpcErrorf(reason.NoLeader,

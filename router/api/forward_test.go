@@ -198,7 +198,11 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		for want := int64(1); want <= broker.ProducerIDsPerRange+1; want++ {
+		resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
+		must(t, err)
+
+		first := resp.GetProducerId()
+		for want := first + 1; want <= first+broker.ProducerIDsPerRange; want++ {
 			resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 			must(t, err)
 			if resp.GetProducerId() != want || resp.GetEpoch() != 0 {
@@ -207,11 +211,10 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 		}
 
 		next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
-		testkit.Eventually(t, "the table shows the second range", func() bool {
-			return next() >= 2*broker.ProducerIDsPerRange+1
-		})
-		if got := next(); got != 2*broker.ProducerIDsPerRange+1 {
-			t.Fatalf("next unallocated producer ID after two ranges = %d, want %d", got, 2*broker.ProducerIDsPerRange+1)
+		want := first + 2*broker.ProducerIDsPerRange
+		testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= want })
+		if got := next(); got != want {
+			t.Fatalf("next unallocated producer ID after two ranges = %d, want %d", got, want)
 		}
 	})
 }

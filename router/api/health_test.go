@@ -3,14 +3,12 @@ package api
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -81,12 +79,7 @@ func (n *testNode) alterReplicationFactor(ctx context.Context, topic string, rep
 }
 
 // The health report must show a partition that has fewer replicas than its topic's replication
-// factor. A partition move can cause this, and the server accepts such moves because older builds
-// of mrctl send them.
-//
-// Until the cluster upgrade is finalized, the report must show only a note, and not a problem. A
-// problem would block the rolling upgrade, and the operator cannot lower the replication factor
-// yet.
+// factor. A partition move can cause this.
 func TestHealthReportsTooFewReplicas(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -104,37 +97,15 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 		})
 
 		const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
-		var health *multiraftv1.ClusterHealthResponse
-		reports := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
-			t.Helper()
-			testkit.Eventually(t, "health reports "+what, func() (reported bool) {
-				var err error
-				health, err = n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-				for _, r := range list() {
-					reported = reported || r.GetWhat() == what && r.GetTry() == try
-				}
-				return err == nil && reported && health.GetHealthy() == healthy
-			})
-		}
-
-		reports(true, func() []*multiraftv1.HealthReason { return health.GetNotes() },
-			"mrctl partition move t 0 --to 1,2,3")
-		err := n.alterReplicationFactor(ctx, "t", 3)
-		wantReason(t, err, reason.UpgradeIncomplete)
-
-		if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
-			t.Errorf(
-				"changing the replication factor before finalizing = %v, "+
-					"want the error to name mrctl cluster finalize", err)
-		}
-
-		retryWhileRetriable(t, func() error {
-			_, err := n.adminClient.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
-			return err
+		const try = "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have " +
+			"fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1"
+		testkit.Eventually(t, "health reports "+what, func() bool {
+			health, err := n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			return err == nil && !health.GetHealthy() &&
+				slices.ContainsFunc(health.GetReasons(), func(r *multiraftv1.HealthReason) bool {
+					return r.GetWhat() == what && r.GetTry() == try
+				})
 		})
-		reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() },
-			"restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer "+
-				"replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
 
 		for _, replicas := range []uint32{1, 3} {
 			retryWhileRetriable(t, func() error { return n.alterReplicationFactor(ctx, "t", replicas) })
@@ -144,37 +115,6 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 				return err == nil && gone == nil && h.GetHealthy() &&
 					len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
 			})
-		}
-	})
-}
-
-func TestReplicationChangeNeedsUpgradedNodes(t *testing.T) {
-	testkit.Integration(t)
-	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		n := newSingleNode(t)
-		ctx := testkit.Context(t)
-		n.createTopic(ctx, "t", 1, 1)
-		_, err := n.adminClient.JoinNode(ctx, &multiraftv1.JoinNodeRequest{
-			StoreId:    "old",
-			ClientAddr: "a:1",
-			PeerAddr:   "a:2",
-			Rules:      uint32(raftcore.Version2),
-		})
-		must(t, err)
-		testkit.Eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
-		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
-			Topic:       &multiraftv1.AlterTopicRequest_Name{Name: "t"},
-			Replicas:    proto.Uint32(1),
-			RetentionMs: proto.Int64(7),
-		})
-
-		wantReason(t, err, reason.UpgradeIncomplete)
-		if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
-			t.Errorf("AlterTopic(replicas) = %v, want an error stating that node 2 runs an earlier build", err)
-		}
-		if topic, _ := n.core.Table().Meta.TopicByName("t"); topic.GetConfig().GetRetentionMs() != 0 {
-			t.Error("rejected AlterTopic() changed the retention, want it unchanged")
 		}
 	})
 }

@@ -86,7 +86,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "a", "b", "c")
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 
 		at, member := c.joinGroup(ctx, "g", "t")
 		look := func() *lag.Measurement {
@@ -140,7 +140,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 
 		at, _ := c.joinGroup(ctx, "g", "t")
 		placed, ok := at.core.Table().Meta.Topic(topic)

@@ -99,9 +99,7 @@ func TestOutcomeAtEndOfDrain(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		r := newErrorFixture(t)
-		r.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
-		enableConsumerGroups(t, r.testNode)
-		testkit.Eventually(t, "transactions are enabled", r.services.broker.LocalTransactions.Enabled)
+		awaitCoordinators(t, r.testNode)
 
 		reqs := r.newProducerRequests(r.topicID, "producer")
 		reqs.init.Producer = reqs.end.GetProducer()
@@ -132,7 +130,7 @@ func TestOutcomeOfForwardedWrite(t *testing.T) {
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
-		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		awaitCoordinators(t, c.nodes[1], c.nodes[2], c.nodes[3])
 
 		meta := c.nodes[1].core.Table().Meta
 		index, _ := meta.CoordinatorOf("g")
@@ -178,7 +176,7 @@ func TestOutcomeOfFailedSecondStep(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		r := newErrorFixture(t)
-		enableConsumerGroups(t, r.testNode)
+		awaitCoordinators(t, r.testNode)
 		r.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 			m, ok := it.Msg.(*actors.ConsumerGroupRequest)
 			if !ok {

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -18,7 +17,6 @@ import (
 // calls that would end it.
 func (g *authFixture) queuePermissionCases() []permissionCase {
 	root := g.contextAs("root")
-	g.raiseVersionAndWait(raftcore.FeatureQueueControl.Version())
 	g.appendValues(root, g.topicID, 0, "job")
 	g.createQueue(root, "q", "orders")
 	g.createQueue(root, "g", "orders")
@@ -64,7 +62,6 @@ func TestQueueHidesForbiddenTopics(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		root, ada := g.contextAs("root"), g.contextAs("ada")
-		g.raiseVersionAndWait(raftcore.FeatureShareGroups.Version())
 		g.createTopicAs("root", "secret")
 		g.createQueue(root, "q", "orders", "secret")
 		g.createQueue(root, "secret-queue", "orders")

@@ -16,7 +16,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/scram"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -45,9 +44,7 @@ func newAuthFixture(t *testing.T) *authFixture {
 	g := &authFixture{testNode: newSingleNode(t), ctx: testkit.Context(t)}
 	g.accessClient = multiraftv1.NewAccessServiceClient(g.clientConn)
 	g.topicID = g.createTopic(g.ctx, "orders", 1, 1)
-	enableConsumerGroups(t, g.testNode)
-	g.core.Raise(raftcore.Version5)
-	testkit.Eventually(t, "the cluster has users", func() bool { return g.core.Version() >= raftcore.Version5 })
+	awaitCoordinators(t, g.testNode)
 	for _, user := range []string{"root", "ada"} {
 		g.createUser(g.ctx, user)
 	}
@@ -338,7 +335,6 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
-		g.enableTransactionalIDACLs()
 		cases := map[string][]permissionCase{}
 		for _, c := range append(g.queuePermissionCases(), g.permissionCases()...) {
 			cases[c.rpcName] = append(cases[c.rpcName], c)

@@ -13,7 +13,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -25,14 +24,6 @@ const attemptsSetting = "share.delivery.count.limit"
 
 func deadLettersTo(topic string) map[string]string {
 	return map[string]string{share.ConfigDeadLetterTopic: topic}
-}
-
-func enableQueues(t *testing.T, nodes ...*testNode) {
-	t.Helper()
-	for _, n := range nodes {
-		n.raiseVersionAndWait(raftcore.FeatureShareGroups.Version())
-	}
-	enableConsumerGroups(t, nodes...)
 }
 
 func (n *testNode) queues() v1.QueueServiceClient { return v1.NewQueueServiceClient(n.clientConn) }
@@ -107,7 +98,7 @@ func TestQueueAdminViaAnyNode(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 3), testkit.Context(t)
 		a, b, other := c.nodes[1], c.nodes[2], c.nodes[3]
-		enableQueues(t, a, b, other)
+		awaitCoordinators(t, a, b, other)
 		id := a.createTopic(ctx, "t", 3, 1)
 		if !b.createQueue(ctx, "q", "t") || other.createQueue(ctx, "q", "t", "t") {
 			t.Fatal("CreateQueue() must report created exactly once")
@@ -151,7 +142,7 @@ func TestQueueDescribeWaitsForLeader(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, ctx := newSingleNode(t), testkit.Context(t)
-		enableQueues(t, n)
+		awaitCoordinators(t, n)
 		n.appendValues(ctx, n.createTopic(ctx, "t", 1, 1), 0, "job")
 		n.createQueue(ctx, "q", "t")
 
@@ -172,30 +163,13 @@ func TestQueueDescribeWaitsForLeader(t *testing.T) {
 	})
 }
 
-func TestQueueBeforeFinalize(t *testing.T) {
-	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		n := newSingleNode(t)
-		n.raiseVersionAndWait(raftcore.Version8)
-
-		for _, req := range append(requestsToQueue("q", 1), &v1.CreateQueueRequest{Group: "q"},
-			&v1.SubscribeQueueRequest{Group: "q"}, &v1.ListQueuesRequest{},
-			&v1.ChangeRulesRequest{Add: []*v1.AccessRule{parseACL("alter-configs group:q", false)}}) {
-			err := n.invoke(testkit.Context(t), req)
-			if err == nil || !strings.Contains(err.Error(), "run mrctl cluster finalize") {
-				t.Errorf("%s = %v, want the advice to finalize", rpcNameOf(req), err)
-			}
-		}
-	})
-}
-
 // A transactional commit needs a member, so it cannot create a consumer group with a queue's name.
 func TestQueueNameRejectsTxnOffsets(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, ctx := newSingleNode(t), testkit.Context(t)
-		enableQueues(t, n)
+		awaitCoordinators(t, n)
 		requests := n.newProducerRequests(n.createTopic(ctx, "t", 1, 1), "txn")
 		commit := requests.offsets.GetCommit()
 		n.createQueue(ctx, commit.GetGroup(), "t")
@@ -220,7 +194,7 @@ func TestQueueHealthNotes(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, ctx := newSingleNode(t), testkit.Context(t)
-		enableQueues(t, n)
+		awaitCoordinators(t, n)
 		id := n.createTopic(ctx, "t", 1, 1)
 		n.appendValues(ctx, id, 0, "poison", "waiting")
 		n.createQueue(ctx, "q", "t")
@@ -247,7 +221,7 @@ func TestQueueReportsRecreatedTopic(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, ctx := newSingleNode(t), testkit.Context(t)
-		enableQueues(t, n)
+		awaitCoordinators(t, n)
 		id := n.createTopic(ctx, "t", 1, 1)
 		n.createQueue(ctx, "q", "t")
 		add := &v1.AlterQueueRequest{Group: "q", AddTopics: []string{"t"}}
@@ -271,7 +245,7 @@ func TestQueueLimitOnOneNode(t *testing.T) {
 	testkit.SkipUnlessLong(t, "creates 10,000 queues")
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, ctx := newSingleNode(t), testkit.Context(t)
-		enableQueues(t, n)
+		awaitCoordinators(t, n)
 		n.appendValues(ctx, n.createTopic(ctx, "t", 1, 1), 0, "job")
 		for i := range metadata.ShareGroupsMax {
 			n.createQueue(t.Context(), fmt.Sprint("q", i), "t")

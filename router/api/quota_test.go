@@ -7,7 +7,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -57,11 +56,6 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		c := newCluster(t, 2)
 		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
-		for _, n := range c.nodes {
-			n.core.Raise(raftcore.Version5)
-			testkit.Eventually(t, "the cluster has users", func() bool { return n.core.Version() >= raftcore.Version5 })
-		}
-
 		owed := func(n *testNode, use access.Use) time.Duration {
 			return n.direct().Quotas().Owed(access.ContextWithCaller(ctx, access.Caller{User: "ada"}), use)
 		}

@@ -50,7 +50,6 @@ func (n *testNode) readRecords(ctx context.Context, req *multiraftv1.ReadRequest
 
 func (r *rpcErrorFixture) addOffsetGapCases() {
 	r.addCase("LogService.AppendOnce", reason.OffsetInUse, func() error {
-		r.raiseVersionAndWait(raftcore.Version8)
 		item := newItemAtOffset(r.t, r.topicID, recordbatch.None, 0, "a")
 		// An earlier test case restricted the timestamps that the topic accepts. KeepTimestamps
 		// bypasses that restriction.
@@ -62,7 +61,6 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 		// This case stores a record, so it needs its own node. The test later checks that no error
 		// case has stored anything on the shared node.
 		n := newSingleNode(r.t)
-		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(r.ctx, "t", 1, 1)
 		_, err := n.appendItem(r.ctx, newItemAtOffset(r.t, topic, recordbatch.None, 1, "a"))
 		must(r.t, err)
@@ -79,7 +77,6 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(ctx, "t", 1, 1)
 
 		for _, b := range []struct {
@@ -130,7 +127,6 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		n.raiseVersionAndWait(raftcore.Version7)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		wantRejected := func(item *multiraftv1.AppendItem, want reason.Reason) {
 			t.Helper()
@@ -139,8 +135,6 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		}
 
 		first := newItemAtOffset(t, topic, recordbatch.Producer{ID: 7}, 10, "a.b")
-		wantRejected(first, reason.UpgradeIncomplete)
-		n.raiseVersionAndWait(raftcore.Version8)
 		wantRejected(newAppendItem(0, topic, 0, first.GetBatch()), reason.InvalidBatch)
 		wantRejected(newItemAtOffset(t, topic, recordbatch.None, -1, "a"), reason.InvalidBatch)
 		wantRejected(newItemAtOffset(t, topic, recordbatch.None, partition.BaseOffsetMax+1, "a"), reason.InvalidBatch)
@@ -176,7 +170,6 @@ func TestKeepOffsetsRequiresAlterPermission(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
-		g.raiseVersionAndWait(raftcore.Version8)
 		item := newItemAtOffset(t, g.topicID, recordbatch.None, 10, "a")
 		g.checkPermissionCase(t, permissionCase{
 			"LogService.AppendOnce",
@@ -245,7 +238,6 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.compactImmediately(ctx, topic)
 		n.appendKeyedValues(ctx, topic, "a=1", "b=old")
@@ -289,10 +281,6 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
-		for _, n := range c.nodes { // the order does not matter
-			n.raiseVersionAndWait(raftcore.Version8)
-		}
-
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 2)
 		var follower, relay *testNode
 		c.nodes[1].compactImmediately(ctx, topic)

@@ -199,12 +199,12 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
-		c.nodes[1].createTopic(ctx, "t", 2, 3)
+		first := c.nodes[1].createTopic(ctx, "t", 2, 3)
 
 		// createTopic sends the same request ID again, so this call must return the existing topic.
 		again := c.nodes[3].createTopic(ctx, "t", 2, 3)
-		if again != 1 {
-			t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic 1", again)
+		if again != first {
+			t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic %d", again, first)
 		}
 
 		// This request is never sent. The test uses it to build a topic that has no replicas, and whose

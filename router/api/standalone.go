@@ -49,11 +49,9 @@ type ServicesConfig struct {
 	// Failed is closed when the node's replicas can no longer respond. Close then does not wait for
 	// their responses. The channel may be nil.
 	Failed <-chan struct{}
-	// KafkaAddrs lists the addresses of the node's Kafka listener. The listener opens only once the
-	// cluster version supports the Kafka protocol.
+	// KafkaAddrs lists the addresses of the node's Kafka listener.
 	KafkaAddrs []string
-	// KafkaOpen reports whether the Kafka listener is accepting clients. It matters only once the
-	// cluster version supports the Kafka protocol. A nil function counts as true.
+	// KafkaOpen reports whether the Kafka listener is accepting clients. A nil function counts as true.
 	KafkaOpen func() bool
 	// RegistryNotes returns the health notes of the schema registry. It may be nil.
 	RegistryNotes func() []*multiraftv1.HealthReason

@@ -7,7 +7,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -29,14 +28,8 @@ func (n *testNode) setTopicSetting(ctx context.Context, topic uint64, name, valu
 	return err
 }
 
-func (n *testNode) raiseVersionAndWait(v raftcore.Version) {
-	n.core.Raise(v)
-	testkit.Eventually(n.t, "the node uses the cluster version", func() bool { return n.core.Version() >= v })
-}
-
 func (r *rpcErrorFixture) addTimestampCases() {
 	r.addCase("LogService.AppendOnce", reason.InvalidTimestamp, func() error {
-		r.raiseVersionAndWait(raftcore.Version8)
 		must(r.t, r.setTopicSetting(r.ctx, r.topicID, "message.timestamp.before.max.ms", "1000"))
 		old, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{TimestampMillis: 1}})
 		must(r.t, err)
@@ -44,29 +37,20 @@ func (r *rpcErrorFixture) addTimestampCases() {
 	})
 }
 
-// The test checks compatibility with older builds:
-//   - Before cluster version 8, the cluster rejects topic settings and batches that a version 7
-//     node does not support.
-//   - At version 8, a reader receives compressed or LogAppendTime batches only if it opts in.
-func TestTopicSettingsBackwardCompatibility(t *testing.T) {
+// A reader receives compressed or LogAppendTime batches only if it opts in.
+func TestTopicSettingsNeedReaderOptIn(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		n.raiseVersionAndWait(raftcore.Version7)
 		topic := n.createTopic(ctx, "t", 1, 1)
-		wantReason(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"), reason.UpgradeIncomplete)
 
-		restored := newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))
-		recordbatch.SetLogAppendTime(restored.GetBatch(), 5)
-		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
+		stamped := newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))
+		recordbatch.SetLogAppendTime(stamped.GetBatch(), 5)
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: stamped})
 		wantReason(t, err, reason.InvalidBatch)
-		restored.KeepTimestamps = true
-		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
-		wantReason(t, err, reason.UpgradeIncomplete)
 
-		n.raiseVersionAndWait(raftcore.Version8)
 		must(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"))
 		must(t, n.setTopicSetting(ctx, topic, "message.timestamp.type", "LogAppendTime"))
 

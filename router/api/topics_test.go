@@ -403,9 +403,6 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 		Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"},
 	}))
 	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{
-		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99},
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: r.topicID + 99},
 	}))
-	r.addUndeleteCasesBeforeUpgrade()
-	r.addPreUpgradeAutoCreateCases()
-	r.addRebalancingCasesBeforeUpgrade()
 }

@@ -32,12 +32,6 @@ func (r *rpcErrorFixture) transactionAdminCalls(id string) map[string]func() err
 	}
 }
 
-func (r *rpcErrorFixture) addPreUpgradeTxnAdminCases() {
-	for rpc, call := range r.transactionAdminCalls("idle") {
-		r.addCase(rpc, reason.UpgradeIncomplete, call)
-	}
-}
-
 // addTransactionAdminCases adds the error cases for TransactionAdminService. Call it after adding
 // the cases that raise the cluster version to 8.
 func (r *rpcErrorFixture) addTransactionAdminCases() {
@@ -66,27 +60,15 @@ func (n *testNode) initTransactionalID(id string) transaction.Producer {
 	return p
 }
 
-func (n *testNode) enableTransactionalIDACLs() {
-	n.core.Raise(raftcore.FeatureTransactions.Version())
-	testkit.Eventually(n.t, "the version has risen", func() bool {
-		return n.core.Version().Has(raftcore.FeatureTransactions) &&
-			n.core.Table().Meta.Version().Has(raftcore.FeatureTransactions)
-	})
-}
-
-// An ACL on a transactional ID requires cluster version 8. Such ACLs determine which transactions a
-// caller can list and describe.
+// ACLs on transactional IDs determine which transactions a caller can list and describe.
 func TestTransactionalIDACLs(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		rules := []*multiraftv1.AccessRule{parseACL("write transactional-id:own", false)}
-		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: rules})
-		wantReason(t, err, reason.UpgradeIncomplete)
-		g.enableTransactionalIDACLs()
 		g.changeACLs(rules, nil)
-		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
+		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{
 			Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)},
 		})
 		wantReason(t, err, reason.InvalidArgument)

@@ -7,7 +7,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -77,16 +76,9 @@ func (r *rpcErrorFixture) addProducerCase(rpc string, want reason.Reason, change
 	r.addCase(rpc, want, r.producerCall(rpc, change))
 }
 
-func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
-	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, "LogService.AppendOnce"} {
-		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
-	}
-}
-
 func (r *rpcErrorFixture) addTransactionCases() {
 	const appendRPC = "LogService.AppendOnce"
 	r.addProducerCase(initTransactionsRPC, reason.InvalidArgument, func(q producerRequests) {
-		r.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
 		q.init.TimeoutMs = transaction.TimeoutMillisMax + 1
 	})
 
@@ -146,7 +138,6 @@ func (r *rpcErrorFixture) addTransactionCases() {
 
 func (g *authFixture) transactionPermissionCases() []permissionCase {
 	const id = "write transactional-id:tx"
-	g.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
 	c := multiraftv1.NewTransactionServiceClient(g.clientConn)
 	reqs := g.newProducerRequests(g.topicID, "tx")
 	reqs.item.KeepTimestamps = false

@@ -28,21 +28,10 @@ func (r *rpcErrorFixture) undeleteCalls() map[string]func() error {
 	}
 }
 
-func (r *rpcErrorFixture) addUndeleteCasesBeforeUpgrade() {
-	for rpc, call := range r.undeleteCalls() {
-		r.addCase(rpc, reason.UpgradeIncomplete, call)
-	}
-}
-
 func (r *rpcErrorFixture) addUndeleteCases() {
 	calls := r.undeleteCalls()
 	undelete := calls["AdminService.UndeleteTopic"]
-	r.addCase("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
-		r.core.Raise(raftcore.Version6)
-		// Accept a higher version too, because an earlier case may have finalized the upgrade.
-		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 })
-		return undelete()
-	})
+	r.addCase("AdminService.UndeleteTopic", reason.UnknownTopic, undelete)
 
 	for rpc, call := range calls {
 		r.addReplicaErrorCases(rpc, call)
@@ -72,9 +61,6 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
 		ctx := testkit.Context(t)
-		n.core.Raise(raftcore.Version6)
-		testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
-
 		old := n.createTopic(ctx, "t", 1, 1)
 		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{
 			Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v")),
@@ -152,8 +138,6 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
-		g.core.Raise(raftcore.Version6)
-		testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
 		_, err := g.adminClient.DeleteTopic(g.contextAs("root"), &multiraftv1.DeleteTopicRequest{
 			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topicID},
 		})

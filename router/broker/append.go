@@ -107,7 +107,7 @@ func (s *Appender) prepareAppend(
 	}
 
 	if id := item.GetTransactionalId(); id != "" {
-		if err := transactions.CheckTransactionalID(s.deps.Backend, id); err != nil {
+		if err := transactions.CheckTransactionalID(id); err != nil {
 			return err
 		}
 		a.Msg.Transaction = &transaction.Writer{ID: id, AddsParticipant: true}

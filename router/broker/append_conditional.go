@@ -8,18 +8,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// checkExpectedOffset validates the condition of an append. It must also run before an item is
-// forwarded, because a leader on an older build would ignore the condition.
+// checkExpectedOffset validates the condition of an append.
 func (s *batchValidator) checkExpectedOffset(it *multiraftv1.AppendItem) error {
 	if it.ExpectedOffset == nil {
 		return nil
-	}
-	if !s.backend.Version().Has(raftcore.FeatureConditionalAppend) {
-		return request.NeedsUpgrade(s.backend, "a conditional append", raftcore.FeatureConditionalAppend)
 	}
 	if o := raftcore.Offset(it.GetExpectedOffset()); o < 0 || o > partition.BaseOffsetMax {
 		return reason.InvalidField("expected_offset", "%d is out of range: the offset must be 0 to %d",

@@ -43,27 +43,13 @@ func (s *Appender) applyTopicRules(
 			b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
 
-	stored, err := s.validator.convertToTopicCodec(ctx, b, rules, it.GetKeepTimestamps())
-	if err != nil || !rules.LogAppendTime || it.GetKeepTimestamps() {
-		return stored, err
-	}
-
-	if !s.deps.Backend.Version().Has(raftcore.FeatureLogAppendTime) {
-		return nil, reason.Errorf(reason.NoLeader,
-			"cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d",
-			raftcore.FeatureLogAppendTime.Version())
-	}
-	return stored, nil
+	return s.validator.convertToTopicCodec(ctx, b, rules, it.GetKeepTimestamps())
 }
 
 // authorizeExplicitOffsets returns an error unless the caller may choose the offsets of an append.
 func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1.AppendItem) error {
 	if it.GetBatch() == nil {
 		return reason.InvalidField("keep_offsets", "requires the batch field, because plain records have no offsets")
-	}
-	if !s.deps.Backend.Version().Has(raftcore.FeatureCompaction) {
-		return request.NeedsUpgrade(s.deps.Backend, "appending a batch at its own offsets",
-			raftcore.FeatureCompaction)
 	}
 	return s.authorizeRestoredBatch(ctx, acl.Alter, it.GetTopicId())
 }
@@ -134,10 +120,6 @@ func (s *Appender) checkTimestamps(
 	case !b.header.LogAppendTime && !rules.AffectsTimestamps():
 		return nil
 	case it.GetKeepTimestamps():
-		if b.header.LogAppendTime && !s.deps.Backend.Version().Has(raftcore.FeatureLogAppendTime) {
-			return request.NeedsUpgrade(s.deps.Backend, "appending a batch of the timestamp type LogAppendTime",
-				raftcore.FeatureLogAppendTime)
-		}
 		// KeepTimestamps skips the timestamp checks, so it requires the alter-configs permission. A
 		// caller with that permission could turn the checks off in the topic's settings anyway.
 		return s.authorizeRestoredBatch(ctx, acl.AlterConfigs, it.GetTopicId())

@@ -102,7 +102,7 @@ func TestAppendMapsReplicaResult(t *testing.T) {
 				_, err := wait()
 				wantReason(t, err, tc.want)
 
-				pending, err := f.led().Append(t.Context(), f.batch("a"))
+				pending, err := f.led().AppendWithOptions(t.Context(), f.batch("a"), AppendOptions{})
 				must(t, err)
 				f.reply(tc.result)
 				_, err = pending.Wait(t.Context())
@@ -145,7 +145,7 @@ func TestAppendStaysInFlightAfterTimeout(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 
-		pending, err := f.led().Append(ctx, f.batch("a"))
+		pending, err := f.led().AppendWithOptions(ctx, f.batch("a"), AppendOptions{})
 		must(t, err)
 		_, err = pending.Wait(ctx)
 		wantReason(t, err, reason.OutcomeUnknown)
@@ -165,7 +165,9 @@ func TestAppendBackpressure(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, cfg, func(t *testing.T, f *fixture) {
-				produce := func(v string) (*Appending, error) { return f.led().Append(t.Context(), f.batch(v)) }
+				produce := func(v string) (*Appending, error) {
+					return f.led().AppendWithOptions(t.Context(), f.batch(v), AppendOptions{})
+				}
 				_, err := produce("a")
 				must(t, err)
 

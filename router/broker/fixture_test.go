@@ -156,7 +156,8 @@ func (f *fixture) createTopic() {
 		payload, err := proto.Marshal(c)
 		must(f.t, err)
 
-		o := meta.Apply(raftcore.Position{}, &raftcore.Entry{Payloads: [][]byte{payload}}, new(store.Batch))[0]
+		entry := &raftcore.Entry{Version: raftcore.Version11, Payloads: [][]byte{payload}}
+		o := meta.Apply(raftcore.Position{}, entry, new(store.Batch))[0]
 		if o.Verdict != raftcore.Accepted {
 			f.t.Fatalf("Apply(%v) = %+v, want Accepted", c, o)
 		}
@@ -165,8 +166,12 @@ func (f *fixture) createTopic() {
 	for id := uint64(1); id <= 3; id++ {
 		name := fmt.Sprint("node", id)
 		node := &metav1.Node{NodeId: id, StoreId: name, StartNumber: 1, ClientAddr: name, PeerAddr: name}
+		node.Rules = uint32(raftcore.Version11)
 		apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
 	}
+
+	raise := &metav1.RaiseVersion{Version: uint32(raftcore.Version11)}
+	apply(&metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: raise}})
 
 	create := &metav1.CreateTopic{Name: testTopic, Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	apply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: create}})
@@ -218,7 +223,7 @@ func (f *fixture) storeBatch(batch []byte) {
 	must(f.t, err)
 
 	at := raftcore.Position{Index: raftcore.Index(last + 1), Term: testTerm}
-	e := &raftcore.Entry{Version: raftcore.Version8, Time: time.Now().UnixMilli(), Payloads: [][]byte{batch}}
+	e := &raftcore.Entry{Version: raftcore.Version11, Time: time.Now().UnixMilli(), Payloads: [][]byte{batch}}
 	msg, err := raftcore.FromEnvelope(&raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
 		Index:   last,

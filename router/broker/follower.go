@@ -19,11 +19,6 @@ type ReplicaSelector struct{ direct *Direct }
 // NewReplicaSelector returns the ReplicaSelector for the clients of d.
 func NewReplicaSelector(d *Direct) ReplicaSelector { return ReplicaSelector{d} }
 
-// FollowerFetchEnabled reports whether the cluster version allows followers to serve consumers.
-func (s ReplicaSelector) FollowerFetchEnabled() bool {
-	return s.direct.deps.Backend.Version().Has(raftcore.FeatureFollowerFetch)
-}
-
 // LocalRack returns this node's rack, or "" if it has none.
 func (s ReplicaSelector) LocalRack() string {
 	n, _ := s.direct.Table().Meta.Node(s.direct.deps.Backend.Node()) // an unknown node is nil and has no rack
@@ -88,7 +83,7 @@ func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool)
 // If uncommitted is true, reads end at the high watermark and include aborted records. Reads always
 // include transaction markers.
 func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, uncommitted bool) *Follower {
-	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.Backend.Version()) {
+	if w.replica == nil || !w.replica.ServesFollowerReads() {
 		return nil
 	}
 

@@ -10,11 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
-// isRackAware reports whether the client has specified its rack and the cluster version supports
-// rack-aware reads.
-func (r *readCursor) isRackAware() bool {
-	return r.clientRack != "" && r.reader.deps.Backend.Version().Has(raftcore.FeatureFollowerFetch)
-}
+// isRackAware reports whether the client has specified its rack.
+func (r *readCursor) isRackAware() bool { return r.clientRack != "" }
 
 // buildRedirect returns the response that sends the client to a nearer replica, or nil if this node
 // should continue the read.
@@ -71,7 +68,7 @@ func (r *readCursor) checkFollowerInSync() error {
 
 	b := r.reader.deps.Backend
 	st := r.replica.Board.Load()
-	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
+	if st.Leader == b.Node() || r.replica.ServesFollowerReads() {
 		return nil
 	}
 	return request.NotLeader(st.Leader, st.Term, b.Table().Meta)

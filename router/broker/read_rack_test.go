@@ -57,31 +57,19 @@ func TestNearestReplicaNode(t *testing.T) {
 	}
 }
 
-type fixedVersionBackend struct {
-	Backend
-	version raftcore.Version
-}
-
-func (b fixedVersionBackend) Version() raftcore.Version { return b.version }
-
 // A read fails instead of waiting for records on an out-of-sync replica, but only if the client
-// specifies its rack and the cluster version supports rack-aware reads.
+// specifies its rack.
 func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, Config{}).Reader
-	backend := reader.deps.Backend
 	replica := &dispatch.Hosted{Board: new(actors.Board)}
 	replica.Board.Fail(2, 1, 1, "broken")
 
-	cursor := func(rack string, v raftcore.Version) *readCursor {
-		reader.deps.Backend = fixedVersionBackend{backend, v}
+	cursor := func(rack string) *readCursor {
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}
 	}
-	wantReason(t, cursor("a", raftcore.LatestSupportedVersion).awaitReadable(0), reason.NoLeader)
-	if err := cursor("", raftcore.LatestSupportedVersion).checkFollowerInSync(); err != nil {
+	wantReason(t, cursor("a").awaitReadable(0), reason.NoLeader)
+	if err := cursor("").checkFollowerInSync(); err != nil {
 		t.Errorf("checkFollowerInSync() without a client rack = %v, want nil", err)
-	}
-	if r := cursor("a", raftcore.Version7); r.checkFollowerInSync() != nil || r.buildRedirect() != nil {
-		t.Error("read with a client rack at cluster version 7 was rejected or redirected, want the rack ignored")
 	}
 }

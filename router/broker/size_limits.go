@@ -44,7 +44,7 @@ func (s *batchValidator) sizeLimits(rules *settings.AppendRules) sizeLimits {
 }
 
 func (s *batchValidator) allowsLargeBatches() bool {
-	return s.cfg.LargeBatchBytesMax > 0 && s.backend.Version().Has(raftcore.FeatureLargeBatches)
+	return s.cfg.LargeBatchBytesMax > 0
 }
 
 // RecordBytesMax returns the size of the largest record that the topic accepts, assuming that the
@@ -87,7 +87,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	switch {
 	case f.Reason == reason.RecordTooLarge:
 		f.Message += fmt.Sprintf("; this node accepts records of at most %d bytes (--record-bytes-max)",
-			lim.RecordBytesMax) + s.adviceForLargerBatches(rules)
+			lim.RecordBytesMax) + s.adviceForLargerBatches()
 	case f.Reason != reason.BatchTooLarge:
 	case !isDecompressed && lim.BatchBytesMax == rules.BatchBytesMax && lim.BatchBytesMax < lim.decompressedBytesMax:
 		f.Message += fmt.Sprintf("; the topic's %s limits batches to at most %d bytes (its default is %s)",
@@ -99,21 +99,18 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	case lim.decompressedBytesMax == recordbatch.LargeBatchBytesMax:
 		f.Message += fmt.Sprintf("; no topic accepts batches of more than %d bytes", lim.decompressedBytesMax)
 	case isDecompressed:
-		f.Message += s.adviceForLargerBatches(rules)
+		f.Message += s.adviceForLargerBatches()
 	default:
 		f.Message += fmt.Sprintf("; this node accepts batches of at most %d bytes", lim.BatchBytesMax) +
-			s.adviceForLargerBatches(rules)
+			s.adviceForLargerBatches()
 	}
 
 	return f
 }
 
-func (s *batchValidator) adviceForLargerBatches(rules *settings.AppendRules) string {
-	switch {
-	case s.cfg.LargeBatchBytesMax == 0:
+func (s *batchValidator) adviceForLargerBatches() string {
+	if !s.allowsLargeBatches() {
 		return ""
-	case !s.allowsLargeBatches() && rules.BatchBytesMax != math.MaxInt:
-		return "; a higher " + topicsetting.MaxMessageBytes + " takes effect after mrctl cluster finalize"
 	}
 	return fmt.Sprintf("; to allow more, set the topic's %s above %d and above the size of the batch",
 		topicsetting.MaxMessageBytes, s.cfg.RecordBytesMax)

@@ -139,12 +139,6 @@ func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 func (s *batchValidator) decompressAndValidate(
 	ctx context.Context, b *validatedBatch, rules *settings.AppendRules,
 ) (err error) {
-	if !s.ClusterSupportsCompression() {
-		return reason.Errorf(reason.UpgradeIncomplete,
-			"compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade "+
-				"with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
-	}
-
 	limits := s.sizeLimits(rules)
 	if len(b.bytesAsSent) > limits.BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
@@ -171,12 +165,6 @@ func (s *batchValidator) decompressAndValidate(
 	}
 
 	return err
-}
-
-// ClusterSupportsCompression reports whether the cluster version allows compressed batches. Older
-// builds would send them unchanged to clients that cannot decompress them.
-func (s *batchValidator) ClusterSupportsCompression() bool {
-	return s.backend.Version().Has(raftcore.FeatureCompression)
 }
 
 func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) {

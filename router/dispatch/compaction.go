@@ -32,8 +32,8 @@ func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.Compaction
 
 // compactionRoom returns the least room for compaction on any running member of a partition (see
 // actors.Space.CompactionRoom). A member that is full and reports no room is ignored: its disk is
-// critically full and it rejects packs, or it runs an older build. The result is 0 if that applies
-// to this node, or leaves no majority.
+// critically full and it rejects packs. The result is 0 if that applies to this node, or leaves no
+// majority.
 //
 // The function runs in the log cleaner and in replicas, so it reads only the immutable state that the
 // Router publishes.

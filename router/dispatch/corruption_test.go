@@ -14,13 +14,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// newCorruptionFixture returns a cluster at version 4, and a Raft group with replicas on nodes 1, 2
-// and 3. Only the replica on node 1 runs.
+// newCorruptionFixture returns a cluster and a Raft group with replicas on nodes 1, 2 and 3. Only the
+// replica on node 1 runs.
 func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
 	r := newClusterFixture(t)
-	r.clusterVersionGate = actors.NewVersionGate(raftcore.Version4, nil)
+	r.clusterVersionGate = actors.NewVersionGate(raftcore.OldestRunningVersion, nil)
 	r.startCoreAndElectLeaders()
-	r.mustApplyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.Version4, "c"))
+	r.mustApplyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.OldestRunningVersion, "c"))
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef"), Away: []uint64{4}}}})
 	topic, _ := r.core.Table().Meta.TopicByName("t")

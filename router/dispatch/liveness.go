@@ -123,12 +123,9 @@ type livenessTracker struct {
 	peerRestartCounts      map[raftcore.NodeID]uint64
 	lastShutdownNoticeTick map[raftcore.NodeID]int // when each node last announced that it is stopping
 	// recoveredAtTick holds the tick at which each node last restarted or resumed sending messages.
-	recoveredAtTick map[raftcore.NodeID]int
-	// peerTooOldForMetadataQuery is true for each peer whose build is too old to respond to a query
-	// for its applied metadata index.
-	peerTooOldForMetadataQuery map[raftcore.NodeID]bool
-	compactionRoomByNode       map[raftcore.NodeID]uint64
-	nodesWithUnconfirmedACLs   map[raftcore.NodeID]bool // may include this node
+	recoveredAtTick          map[raftcore.NodeID]int
+	compactionRoomByNode     map[raftcore.NodeID]uint64
+	nodesWithUnconfirmedACLs map[raftcore.NodeID]bool // may include this node
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -138,16 +135,15 @@ type livenessTracker struct {
 
 func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
 	return livenessTracker{
-		routerState:                r,
-		replicaThrottler:           p,
-		lastSeenTick:               map[raftcore.NodeID]int{},
-		peerRestartCounts:          map[raftcore.NodeID]uint64{},
-		lastShutdownNoticeTick:     map[raftcore.NodeID]int{},
-		recoveredAtTick:            map[raftcore.NodeID]int{},
-		peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{},
-		compactionRoomByNode:       map[raftcore.NodeID]uint64{},
-		nodesWithUnconfirmedACLs:   map[raftcore.NodeID]bool{},
-		peerClocks:                 map[raftcore.NodeID]peerClockReading{},
+		routerState:              r,
+		replicaThrottler:         p,
+		lastSeenTick:             map[raftcore.NodeID]int{},
+		peerRestartCounts:        map[raftcore.NodeID]uint64{},
+		lastShutdownNoticeTick:   map[raftcore.NodeID]int{},
+		recoveredAtTick:          map[raftcore.NodeID]int{},
+		compactionRoomByNode:     map[raftcore.NodeID]uint64{},
+		nodesWithUnconfirmedACLs: map[raftcore.NodeID]bool{},
+		peerClocks:               map[raftcore.NodeID]peerClockReading{},
 	}
 }
 
@@ -306,10 +302,8 @@ func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 	h.cfg.Sender.SendControl(n, heartbeat)
 }
 
-// handleHeartbeat records node n's clock reading, its room for compaction, the state of its ACLs,
-// and whether its build supports metadata queries.
+// handleHeartbeat records node n's clock reading, its room for compaction and the state of its ACLs.
 func (h *livenessTracker) handleHeartbeat(n raftcore.NodeID, c *raftv1.Control) {
-	h.peerTooOldForMetadataQuery[n] = !c.GetAnswers()
 	h.recordPeerClock(n, c.GetTimeMs())
 	h.setACLsUnconfirmed(n, c.GetAclsUnconfirmed())
 

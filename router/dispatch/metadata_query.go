@@ -114,11 +114,9 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 	}
 
 	switch {
-	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex,
-		q.liveness.peerTooOldForMetadataQuery[st.Leader]:
-		// The local metadata has caught up, or the leader's build is too old to be queried. The
-		// Router receives the new metadata before this message, because the metadata replica sends
-		// MetadataApplied before it publishes st.Applied.
+	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex:
+		// The local metadata has caught up. The Router receives the new metadata before this message,
+		// because the metadata replica sends MetadataApplied before it publishes st.Applied.
 		ctx.Send(ctx.Self(), metadataCaughtUpMsg{q.currentQueryID})
 	case q.leaderAppliedIndex > 0:
 	case st.Leader == q.cfg.Replica.Node:

@@ -178,19 +178,6 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 	want("a quarter of the time later", []uint64{3}, true, true)
 }
 
-// A metadata leader on an older build does not respond when asked whether the local metadata is
-// current. The Router must then confirm a replica's topic settings without asking, because
-// retention would otherwise stop.
-func TestMetadataQuerySkipsLeaderOnOldBuild(t *testing.T) {
-	r := newMetadataQueryFixture(t)
-	r.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
-	r.sendToRouter(&topicSettingsCheckRequest{7, 11})
-	r.wantQueriesAfterTick("the leader does not advertise query support", nil, []uint64{11})
-	r.sendToRouter(newFrame(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
-	r.sendToRouter(&topicSettingsCheckRequest{7, 12})
-	r.wantQueriesAfterTick("it has been upgraded", []uint64{2}, []uint64{11})
-}
-
 func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	r := newCoreFixture(t)
 	ask := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ASK_METADATA, Question: 3}}}

@@ -21,7 +21,7 @@ type undeleteFixture struct {
 func newUndeleteFixture(t *testing.T) *undeleteFixture {
 	t.Helper()
 	r := &undeleteFixture{clusterFixture: newClusterFixture(t)}
-	r.clusterVersionGate = actors.NewVersionGate(raftcore.Version6, nil)
+	r.clusterVersionGate = actors.NewVersionGate(raftcore.OldestRunningVersion, nil)
 	r.simulatePowerLoss(func(n int) int { return n })
 	r.group = r.createPartition("t")
 	r.appendRecord()

@@ -49,9 +49,8 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 
 	allAvailable = len(nodes) > 0
 	for _, n := range nodes {
-		switch node, _ := meta.Node(n); {
-		case n == r.cfg.Replica.Node || slices.Contains(sources, n) ||
-			!raftcore.Version(node.GetRules()).Has(raftcore.FeatureEntryRepair):
+		switch _, isMember := meta.Node(n); {
+		case n == r.cfg.Replica.Node || slices.Contains(sources, n) || !isMember:
 		case r.isPresumedDown(n):
 			allAvailable = false
 		default:

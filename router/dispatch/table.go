@@ -48,12 +48,11 @@ type Hosted struct {
 }
 
 // ServesFollowerReads reports whether the replica is a follower that is in sync, and may therefore
-// serve consumers without contacting the leader. The result is false unless cluster version v has
-// FeatureFollowerFetch, because a follower cannot otherwise detect that it lags. Use an
-// actors.Watch to be notified when the result changes.
-func (h *Hosted) ServesFollowerReads(v raftcore.Version) bool {
+// serve consumers without contacting the leader. Use an actors.Watch to be notified when the result
+// changes.
+func (h *Hosted) ServesFollowerReads() bool {
 	st := h.Board.Load()
-	return v.Has(raftcore.FeatureFollowerFetch) && st != nil && st.InSync && !h.Board.Stopped()
+	return st != nil && st.InSync && !h.Board.Stopped()
 }
 
 // localReplicaSet is an immutable set of this node's replicas. Successive routing tables share one

@@ -5,8 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // kafkaFeatures lists the Kafka feature flags that ApiVersions reports. Clients assume level 0 for
@@ -14,12 +12,11 @@ import (
 var kafkaFeatures = []struct {
 	name            string
 	levelMin, level int16
-	since           raftcore.Version // the cluster version that enables the feature
 }{
-	{"group.version", 1, 1, 0}, // the KIP-848 consumer protocol
-	{"transaction.version", 1, 2, raftcore.FeatureTransactions.Version()}, // the KIP-890 protocol
-	{"share.version", 1, 2, raftcore.FeatureShareGroups.Version()},        // share groups with dead letters
-	{"metadata.version", metadataVersionLevel, metadataVersionLevel, 0},
+	{"group.version", 1, 1},       // the KIP-848 consumer protocol
+	{"transaction.version", 1, 2}, // the KIP-890 protocol
+	{"share.version", 1, 2},       // share groups with dead letters
+	{"metadata.version", metadataVersionLevel, metadataVersionLevel},
 }
 
 // metadataVersionLevel is 4.0-IV3, the level of Kafka 4.0. Producers and consumers ignore it, but
@@ -48,7 +45,6 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 		resp.ApiKeys = append(resp.ApiKeys, advertisedVersions(o))
 	}
 
-	version := l.broker.Table().Meta.Version()
 	for _, f := range kafkaFeatures {
 		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
 			Name:       f.name,
@@ -56,18 +52,16 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 			MaxVersion: f.level,
 		})
 
-		if version >= f.since {
-			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
-				Name:            f.name,
-				MinVersionLevel: f.level,
-				MaxVersionLevel: f.level,
-			})
-		}
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+			Name:            f.name,
+			MinVersionLevel: f.level,
+			MaxVersionLevel: f.level,
+		})
 	}
 
 	// Clients keep the feature list with the highest epoch, so the epoch must never decrease. The
 	// cluster version has that property.
-	resp.FinalizedFeaturesEpoch = int64(version)
+	resp.FinalizedFeaturesEpoch = int64(l.broker.Table().Meta.Version())
 	return resp
 }
 

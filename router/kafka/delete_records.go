@@ -57,7 +57,7 @@ func (h *recordHandler) deletePartitionRecords(
 
 	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
 	// "delete". A topic can also have the "compact" policy while compaction is not enabled for it.
-	// Such a topic accepts the request, as it did in earlier releases.
+	// Such a topic accepts the request.
 	if c := topic.GetConfig(); c.GetCompacting() && !metadata.CleanupPolicyOf(c).Delete {
 		return -1, kerr.PolicyViolation.Code
 	}

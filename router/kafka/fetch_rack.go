@@ -30,14 +30,14 @@ type consumerLocation uint8
 
 const (
 	// rackIgnored means that racks play no part in this Fetch. The request or this node has no
-	// rack, or the cluster version is too old for fetching from followers.
+	// rack.
 	rackIgnored consumerLocation = iota
 	sameRack
 	otherRack
 )
 
 func (f *activeFetch) locateConsumer() consumerLocation {
-	if f.req.Rack == "" || !f.replicaSelector.FollowerFetchEnabled() {
+	if f.req.Rack == "" {
 		return rackIgnored
 	}
 

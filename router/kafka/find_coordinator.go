@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
@@ -50,12 +49,11 @@ func (h *metadataHandler) lookUpCoordinator(
 	one.Port = -1
 
 	authorize := h.authorizer.AuthorizeGroup
-	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
+	if req.CoordinatorType == coordinatorTypeTransaction {
 		authorize = h.authorizer.AuthorizeTransactionalID
 	} else if req.CoordinatorType != coordinatorTypeGroup {
-		code, message := unsupportedCoordinatorError(req.CoordinatorType, c.clientLibrary())
-		one.ErrorCode = code.Code
-		one.ErrorMessage = &message
+		one.ErrorCode = kerr.InvalidRequest.Code
+		one.ErrorMessage = new(unsupportedCoordinatorMessage(req.CoordinatorType))
 		return one
 	}
 
@@ -90,18 +88,10 @@ const (
 	coordinatorTypeShare       = 2
 )
 
-// unsupportedCoordinatorError returns an error after which the client gives up and shows the
-// message. Clients would retry COORDINATOR_NOT_AVAILABLE until they time out. librdkafka retries
-// every error except a failed authorization.
-func unsupportedCoordinatorError(keyType int8, library clientLibrary) (*kerr.Error, string) {
-	switch {
-	case keyType == coordinatorTypeTransaction && library == librdkafkaLibrary:
-		return kerr.TransactionalIDAuthorizationFailed, transaction.ErrNotEnabled.Error()
-	case keyType == coordinatorTypeTransaction:
-		return kerr.InvalidRequest, transaction.ErrNotEnabled.Error()
-	case keyType == coordinatorTypeShare:
-		return kerr.InvalidRequest, "there is no share coordinator: each partition stores its own delivery state"
+// unsupportedCoordinatorMessage explains why there is no coordinator of a key type.
+func unsupportedCoordinatorMessage(keyType int8) string {
+	if keyType == coordinatorTypeShare {
+		return "there is no share coordinator: each partition stores its own delivery state"
 	}
-
-	return kerr.InvalidRequest, fmt.Sprintf("unknown coordinator type %d", keyType)
+	return fmt.Sprintf("unknown coordinator type %d", keyType)
 }

@@ -12,7 +12,6 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
@@ -51,8 +50,6 @@ const (
 )
 
 var (
-	errTransactionsNotEnabled = handler.NewError(kerr.TransactionalIDAuthorizationFailed.Code,
-		transaction.ErrNotEnabled.Error())
 	errNoTransactionalID = handler.NewError(kerr.TransactionalIDAuthorizationFailed.Code,
 		"the request has a transactional batch, but no transactional ID")
 	errInvalidTransactionalID = handler.NewError(kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error())
@@ -223,8 +220,6 @@ func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg
 		return nil
 	case req.TransactionID == nil:
 		return errNoTransactionalID
-	case !h.broker.Transactions().Enabled():
-		return errTransactionsNotEnabled
 	case !transaction.IsValidID(*req.TransactionID):
 		return errInvalidTransactionalID
 	}
@@ -269,8 +264,7 @@ func (h *recordHandler) inspectBatchHeader(
 	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion &&
 		len(batch) == recordbatch.HeaderBytes+len(header.Records)
 	b.library = c.clientLibrary()
-	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 ||
-		!h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
+	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 {
 		return false
 	}
 

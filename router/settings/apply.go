@@ -12,14 +12,12 @@ import (
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // InvalidSettingError explains why a setting was rejected.
 type InvalidSettingError struct {
 	Name, Reason string
-	NeedsUpgrade bool // the setting is valid, but needs a higher cluster version
 }
 
 func (e *InvalidSettingError) Error() string { return fmt.Sprintf("%.80s %s", e.Name, e.Reason) }
@@ -122,14 +120,6 @@ func ApplyChanges(
 		return nil, nil, err
 	}
 
-	policy, _ := metadata.LookupSetting(next, topicsetting.CleanupPolicy)
-	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) &&
-		(next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, nil, newInvalidSettingError(topicsetting.CleanupPolicy,
-			"cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, "+
-				"also set %s=-1 and %s=-1", topicsetting.RetentionMs, topicsetting.RetentionBytes)
-	}
-
 	return next, changes, nil
 }
 
@@ -174,20 +164,13 @@ func (t TopicProperties) normalizeChanges(
 	return normalized, nil
 }
 
-// supportsSettingName reports whether topic t can have a setting with the given name. For a known
-// Kafka setting, only the cluster version decides, because this node's copy of the topic config may
-// be stale. Any other name must already be in the topic config, where a newer build may have stored
-// it.
+// supportsSettingName reports whether topic t can have a setting with the given name. A name that this
+// build does not know must already be in the topic config, where a newer build may have stored it.
 func (t TopicProperties) supportsSettingName(name string) bool {
-	if IsLeadersPreference(name) {
-		return t.ClusterVersion.Has(raftcore.FeatureLeaderPreference)
+	if _, isKnown := FindByName(name); isKnown || IsLeadersPreference(name) || schemarules.IsSetting(name) {
+		return true
 	}
-	if schemarules.IsSetting(name) {
-		return t.ClusterVersion.Has(raftcore.FeatureSchemaValidation)
-	}
-	if s, ok := FindByName(name); ok {
-		return s.existsInClusterVersion7() || t.ClusterVersion.Has(raftcore.FeatureExtendedTopicSettings)
-	}
+
 	_, storedByNewerBuild := metadata.LookupSetting(t.Config, name)
 	return storedByNewerBuild
 }
@@ -233,29 +216,7 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 		return "", newInvalidSettingError(name, "cannot be set to %.40q: %v. %s", text, err, s.Description)
 	}
 
-	if f, isNeeded := s.featureFor(t, value); isNeeded && !t.ClusterVersion.Has(f) {
-		return "", &InvalidSettingError{Name: name, NeedsUpgrade: true, Reason: fmt.Sprintf(
-			"cannot be set to %.40q before cluster version %d, and the cluster is at version %d: "+
-				"upgrade all nodes, then run mrctl cluster finalize", text, f.Version(), t.ClusterVersion)}
-	}
 	return value, nil
-}
-
-// featureFor returns the feature that a valid value of s needs, if it needs one.
-func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Feature, isNeeded bool) {
-	if IsLeadersPreference(s.Name) {
-		return raftcore.FeatureLeaderPreference, true
-	}
-	if schemarules.IsSetting(s.Name) {
-		return raftcore.FeatureSchemaValidation, true
-	}
-	if s.Name == topicsetting.RemoteStorageEnable {
-		return raftcore.FeatureTieredStorage, value == "true"
-	}
-	if s.Name == topicsetting.MinInsyncReplicas && parseIntOrMinInt64(value) > int64(t.quorumSize()) {
-		return raftcore.FeatureCappedMinInsync, true
-	}
-	return raftcore.FeatureExtendedTopicSettings, !s.isValidInClusterVersion7(t, value)
 }
 
 // applyRetentionChanges sets next.RetentionMs and next.RetentionBytes according to changes.

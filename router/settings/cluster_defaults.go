@@ -12,7 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -62,21 +61,6 @@ var clusterDefaultRules = map[string]struct {
 
 // idExpirationMillisMin rejects most values that were meant as days, hours or minutes.
 const idExpirationMillisMin = 1000
-
-// FeatureOfDefault returns the feature that a cluster-wide default needs.
-func FeatureOfDefault(name string) raftcore.Feature {
-	switch {
-	case IsIDExpiration(name):
-		return raftcore.FeatureIdleExpiry
-	case name == OffsetsTopicEnable:
-		return raftcore.FeatureOffsetsTopic
-	case name == topicsetting.LeadersPreference:
-		return raftcore.FeatureLeaderPreference
-	case name == topicsetting.RemoteStorageEnable, name == LogLocalRetentionMs, name == LogLocalRetentionBytes:
-		return raftcore.FeatureTieringDefaults
-	}
-	return raftcore.FeatureClusterDefaults
-}
 
 // IsIDExpiration reports whether name is the expiry of producers or of transactional IDs.
 func IsIDExpiration(name string) bool {

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func TestClusterDefaultNamesHaveRules(t *testing.T) {
@@ -63,7 +62,6 @@ func TestResetUsesStoredDefaults(t *testing.T) {
 	topic := TopicProperties{
 		Config:            ClusterDefaults{LogRetentionMs: "5000", LogRetentionBytes: "900"}.KafkaTopicConfig(),
 		ReplicationFactor: 3,
-		ClusterVersion:    raftcore.LatestSupportedVersion,
 	}
 
 	const policy = topicsetting.CleanupPolicy

@@ -43,8 +43,7 @@ func StoredConfig(millis, bytes int64, t DescribedTopic) *metav1.TopicConfig {
 	return config
 }
 
-// Predict validates a change of settings, and returns the config that the cluster would store. The
-// cluster cannot be asked instead: a node of an earlier release would ignore a dry-run field.
+// Predict validates a change of settings, and returns the config that the cluster would store.
 func Predict(t TopicProperties, set map[string]string, reset []string) (*metav1.TopicConfig, error) {
 	var changes []*metav1.TopicSetting
 	for _, name := range slices.Sorted(maps.Keys(set)) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func TestFindDeletions(t *testing.T) {
@@ -18,7 +17,7 @@ func TestFindDeletions(t *testing.T) {
 			set[name] = value
 		}
 
-		topic := TopicProperties{Config: before, ReplicationFactor: 3, ClusterVersion: raftcore.LatestSupportedVersion}
+		topic := TopicProperties{Config: before, ReplicationFactor: 3}
 		after, err := Predict(topic, set, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -5,12 +5,11 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // preferenceErrors returns the result of setting a leader preference in each possible way.
 func preferenceErrors(value string) map[string]error {
-	topic := TopicProperties{ClusterVersion: raftcore.FeatureLeaderPreference.Version()}
+	var topic TopicProperties
 	_, own := topic.parseSetting(topicsetting.LeadersPreference, value)
 	_, redpanda := topic.parseSetting(topicsetting.RedpandaLeadersPreference, value)
 	_, clusterDefault := normalizeDefault(topicsetting.LeadersPreference, value)

@@ -6,18 +6,17 @@ import (
 	"testing"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func TestSchemaValidationSettings(t *testing.T) {
-	apply := func(version raftcore.Version, line string) string {
+	apply := func(line string) string {
 		var changes []*metav1.TopicSetting
 		for setting := range strings.FieldsSeq(line) {
 			name, value, _ := strings.Cut(setting, "=")
 			changes = append(changes, &metav1.TopicSetting{Name: name, Value: &value})
 		}
 
-		_, _, err := ApplyChanges(TopicProperties{ReplicationFactor: 3, ClusterVersion: version}, changes)
+		_, _, err := ApplyChanges(TopicProperties{ReplicationFactor: 3}, changes)
 		return fmt.Sprint(err)
 	}
 
@@ -31,12 +30,8 @@ func TestSchemaValidationSettings(t *testing.T) {
 		"confluent.key.subject.name.strategy=RecordNameStrategy redpanda.key.subject.name.strategy=" +
 			"io.confluent.kafka.serializers.subject.RecordNameStrategy": "<nil>",
 	} {
-		if got := apply(raftcore.Version11, line); !strings.Contains(got, want) {
+		if got := apply(line); !strings.Contains(got, want) {
 			t.Errorf("ApplyChanges(%s) = %s, want %q", line, got, want)
 		}
-	}
-
-	if got := apply(raftcore.Version10, on); !strings.Contains(got, "mrctl cluster finalize") {
-		t.Errorf("ApplyChanges(%s) at version 10 = %s, want an error that names the upgrade", on, got)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // Each file in testdata lists the name, type and default of the settings in the LogConfig of one
@@ -82,77 +81,74 @@ func newTopic() TopicProperties {
 		Config:            &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()},
 		ReplicationFactor: 3,
 		RecordBytesMax:    1000,
-		ClusterVersion:    raftcore.Version8,
 	}
 }
 
 const wantRejected = "(rejected)"
 
-// valueCases lists setting values, each with its normalized form and whether it needs cluster
-// version 8.
+// valueCases lists setting values, each with its normalized form.
 var valueCases = []struct {
 	name, value, want string
-	needsVersion8     bool
 }{
-	{"segment.ms", " +007\t", "7", false},
-	{"segment.ms", "0", wantRejected, false},
-	{"segment.ms", "1.0", wantRejected, false},
-	{"segment.ms", "1_000", wantRejected, false},
-	{"segment.ms", "", wantRejected, false},
-	{"segment.ms", strings.Repeat("0", 1024) + "1", wantRejected, false},
-	{"segment.bytes", "1", "1", false},
-	{"segment.bytes", "0", wantRejected, false},
-	{"segment.bytes", "2147483648", "2147483648", false},
-	{"segment.index.bytes", "0", "0", false},
-	{"max.message.bytes", "2147483648", wantRejected, false},
-	{"preallocate", " TRUE ", "true", false},
-	{"preallocate", "1", wantRejected, false},
-	{"unclean.leader.election.enable", "False", "false", false},
-	{"unclean.leader.election.enable", "true", wantRejected, false},
-	{"remote.storage.enable", "true", wantRejected, true},
-	{"min.cleanable.dirty.ratio", "0.50", "0.5", false},
-	{"min.cleanable.dirty.ratio", "1", "1.0", true},
-	{"min.cleanable.dirty.ratio", "0", "0.0", true},
-	{"min.cleanable.dirty.ratio", "1e-3d", "0.001", true},
-	{"min.cleanable.dirty.ratio", ".0001", "1.0E-4", true},
-	{"min.cleanable.dirty.ratio", "1.25E-10", "1.25E-10", true},
-	{"min.cleanable.dirty.ratio", "1.01", wantRejected, false},
-	{"min.cleanable.dirty.ratio", "NaN", wantRejected, false},
-	{"max.compaction.lag.ms", "1", "1", true},
-	{"max.compaction.lag.ms", "0", wantRejected, false},
-	{"cleanup.policy", "delete, delete", "delete", false},
-	{"cleanup.policy", "compact", "compact", false},
-	{"cleanup.policy", "delete , compact", "delete,compact", true},
-	{"cleanup.policy", "compact,delete,compact", "compact,delete", true},
-	{"cleanup.policy", "", "", true},
-	{"cleanup.policy", ",", wantRejected, false},
-	{"cleanup.policy", "compact,", wantRejected, false},
-	{"cleanup.policy", "Compact", wantRejected, false},
-	{"compression.type", "producer", "producer", false},
-	{"compression.type", " zstd ", "zstd", true},
-	{"compression.type", "ZSTD", wantRejected, false},
-	{"compression.type", "none", wantRejected, false},
-	{"compression.gzip.level", "-1", "-1", false},
-	{"compression.gzip.level", "0", wantRejected, false},
-	{"compression.lz4.level", "18", wantRejected, false},
-	{"compression.zstd.level", "-131072", "-131072", true},
-	{"message.timestamp.type", "LogAppendTime", "LogAppendTime", true},
-	{"message.timestamp.type", "logappendtime", wantRejected, false},
-	{"message.timestamp.after.max.ms", "3600000", "3600000", true},
-	{"message.timestamp.before.max.ms", "-1", wantRejected, false},
-	{"message.downconversion.enable", "true", "true", true},
-	{"message.format.version", "0.10.2-IV0", "0.10.2-IV0", true},
-	{"message.format.version", "latest", wantRejected, false},
-	{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2", true},
-	{"leader.replication.throttled.replicas", "*", "*", true},
-	{"leader.replication.throttled.replicas", "*,0:1", wantRejected, false},
-	{"local.retention.ms", "5", "5", true},
-	{"max.message.bytes", "1000", "1000", false},
-	{"max.message.bytes", "1001", "1001", true},
-	{"max.message.bytes", "0", "0", true},
-	{"retention.ms", "0", "0", true},
-	{"retention.ms", "-2", wantRejected, false},
-	{"retention.bytes", "-2", "-2", true},
+	{"segment.ms", " +007\t", "7"},
+	{"segment.ms", "0", wantRejected},
+	{"segment.ms", "1.0", wantRejected},
+	{"segment.ms", "1_000", wantRejected},
+	{"segment.ms", "", wantRejected},
+	{"segment.ms", strings.Repeat("0", 1024) + "1", wantRejected},
+	{"segment.bytes", "1", "1"},
+	{"segment.bytes", "0", wantRejected},
+	{"segment.bytes", "2147483648", "2147483648"},
+	{"segment.index.bytes", "0", "0"},
+	{"max.message.bytes", "2147483648", wantRejected},
+	{"preallocate", " TRUE ", "true"},
+	{"preallocate", "1", wantRejected},
+	{"unclean.leader.election.enable", "False", "false"},
+	{"unclean.leader.election.enable", "true", wantRejected},
+	{"remote.storage.enable", "TRUE", "true"},
+	{"min.cleanable.dirty.ratio", "0.50", "0.5"},
+	{"min.cleanable.dirty.ratio", "1", "1.0"},
+	{"min.cleanable.dirty.ratio", "0", "0.0"},
+	{"min.cleanable.dirty.ratio", "1e-3d", "0.001"},
+	{"min.cleanable.dirty.ratio", ".0001", "1.0E-4"},
+	{"min.cleanable.dirty.ratio", "1.25E-10", "1.25E-10"},
+	{"min.cleanable.dirty.ratio", "1.01", wantRejected},
+	{"min.cleanable.dirty.ratio", "NaN", wantRejected},
+	{"max.compaction.lag.ms", "1", "1"},
+	{"max.compaction.lag.ms", "0", wantRejected},
+	{"cleanup.policy", "delete, delete", "delete"},
+	{"cleanup.policy", "compact", "compact"},
+	{"cleanup.policy", "delete , compact", "delete,compact"},
+	{"cleanup.policy", "compact,delete,compact", "compact,delete"},
+	{"cleanup.policy", "", ""},
+	{"cleanup.policy", ",", wantRejected},
+	{"cleanup.policy", "compact,", wantRejected},
+	{"cleanup.policy", "Compact", wantRejected},
+	{"compression.type", "producer", "producer"},
+	{"compression.type", " zstd ", "zstd"},
+	{"compression.type", "ZSTD", wantRejected},
+	{"compression.type", "none", wantRejected},
+	{"compression.gzip.level", "-1", "-1"},
+	{"compression.gzip.level", "0", wantRejected},
+	{"compression.lz4.level", "18", wantRejected},
+	{"compression.zstd.level", "-131072", "-131072"},
+	{"message.timestamp.type", "LogAppendTime", "LogAppendTime"},
+	{"message.timestamp.type", "logappendtime", wantRejected},
+	{"message.timestamp.after.max.ms", "3600000", "3600000"},
+	{"message.timestamp.before.max.ms", "-1", wantRejected},
+	{"message.downconversion.enable", "true", "true"},
+	{"message.format.version", "0.10.2-IV0", "0.10.2-IV0"},
+	{"message.format.version", "latest", wantRejected},
+	{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2"},
+	{"leader.replication.throttled.replicas", "*", "*"},
+	{"leader.replication.throttled.replicas", "*,0:1", wantRejected},
+	{"local.retention.ms", "5", "5"},
+	{"max.message.bytes", "1000", "1000"},
+	{"max.message.bytes", "1001", "1001"},
+	{"max.message.bytes", "0", "0"},
+	{"retention.ms", "0", "0"},
+	{"retention.ms", "-2", wantRejected},
+	{"retention.bytes", "-2", "-2"},
 }
 
 func TestValuesAreParsedAsInKafka(t *testing.T) {
@@ -165,24 +161,14 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 		if got != x.want {
 			t.Errorf("parseSetting(%s=%.40q) = %q, %v, want %q", x.name, x.value, got, err, x.want)
 		}
-
-		topic.ClusterVersion = raftcore.Version7
-		_, err = topic.parseSetting(x.name, x.value)
-		if invalid, ok := errors.AsType[*InvalidSettingError](err); (ok && invalid.NeedsUpgrade) != x.needsVersion8 {
-			t.Errorf("parseSetting(%s=%.40q) at version 7 = %v, want NeedsUpgrade = %v",
-				x.name, x.value, err, x.needsVersion8)
-		}
 	}
 }
 
-// A metadata leader that supports only cluster version 7 rejects setting names that it does not
-// know. ApplyChanges must therefore drop a change that resets such a name to its default.
+// A reset of an unknown name has no effect, so ApplyChanges drops it.
 func TestApplyOmitsResetsOfUnknownNames(t *testing.T) {
-	topic := newTopic()
-	topic.ClusterVersion = raftcore.Version7
-	_, changes, err := ApplyChanges(topic, parseSettings("no.such= message.format.version= segment.ms="))
+	_, changes, err := ApplyChanges(newTopic(), parseSettings("no.such= segment.ms="))
 	if err != nil || len(changes) != 1 || changes[0].GetName() != "segment.ms" {
-		t.Errorf("ApplyChanges(three resets) at version 7 = %v, %v, want only the segment.ms change", changes, err)
+		t.Errorf("ApplyChanges(two resets) = %v, %v, want only the segment.ms change", changes, err)
 	}
 }
 
@@ -229,7 +215,6 @@ func FuzzApplyChanges(f *testing.F) {
 
 func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 	topic := newTopic()
-	topic.ClusterVersion = raftcore.LatestSupportedVersion
 	for i := range KafkaTopicSettings {
 		s := &KafkaTopicSettings[i]
 		held, set := s.EffectiveValue(topic)
@@ -286,7 +271,7 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			"min.compaction.lag.ms=6", 3, "max.compaction.lag.ms=5", "must not exceed the maximum lag", 0},
 		{"a majority", "", 5, "min.insync.replicas=3", "", week},
 		{"more than a majority", "", 3, "min.insync.replicas=3", "min.insync.replicas cannot be", 0},
-		{"fewer replicas than it needs", "min.insync.replicas=2", 1, "", "min.insync.replicas cannot be", 0},
+		{"fewer replicas than min.insync.replicas", "min.insync.replicas=2", 1, "", "", RetentionDefault.Milliseconds()},
 		{"an unsupported feature", "", 3, "unclean.leader.election.enable=true", "only supported value is", 0},
 		{"what Kafka does not know", "", 3, "no.such=1", "not a topic setting of Kafka", 0},
 		{"twice", "", 3, "segment.ms=1 segment.ms=2", "more than once", 0},
@@ -295,7 +280,6 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			Config:            &metav1.TopicConfig{RetentionMs: week},
 			ReplicationFactor: max(3, x.replicas),
 			RecordBytesMax:    1000,
-			ClusterVersion:    raftcore.Version8,
 		}
 
 		config, _, err := ApplyChanges(topic, parseSettings(x.before))
@@ -315,21 +299,6 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		case x.want != "" && (!errors.As(err, &refused) || !strings.Contains(err.Error(), x.want)):
 			t.Errorf("%s: ApplyChanges(%q) = %v, want an InvalidSettingError containing %q",
 				x.name, x.change, err, x.want)
-		}
-	}
-}
-
-// At cluster version 7, a topic must not have both cleanup.policy=compact and a retention limit. A
-// node of that version would enforce the limit, and so delete the latest records of some keys.
-func TestVersion7RejectsCompactWithRetention(t *testing.T) {
-	topic := newTopic()
-	topic.ClusterVersion = raftcore.Version7
-	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {
-		_, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit))
-		if err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
-			t.Errorf(
-				"ApplyChanges(cleanup.policy=compact %s) at version 7 = %v, "+
-					"want an error about the retention limit", limit, err)
 		}
 	}
 }
@@ -390,15 +359,13 @@ func parseSettings(text string) (list []*metav1.TopicSetting) {
 func TestMinInsyncIsCappedAtReplicationFactor(t *testing.T) {
 	for _, test := range []struct {
 		replicas int
-		version  raftcore.Version
 		wantErr  string
 	}{
-		{1, raftcore.Version11, ""},
-		{2, raftcore.Version11, ""},
-		{3, raftcore.Version11, "must be from 1 to 2"},
-		{1, raftcore.Version10, "mrctl cluster finalize"},
+		{1, ""},
+		{2, ""},
+		{3, "must be from 1 to 2"},
 	} {
-		topic := TopicProperties{ReplicationFactor: test.replicas, ClusterVersion: test.version}
+		topic := TopicProperties{ReplicationFactor: test.replicas}
 		_, _, err := ApplyChanges(topic, parseSettings("min.insync.replicas=3"))
 		if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) {
 			t.Errorf("ApplyChanges(%+v) = %v, want %q", test, err, test.wantErr)

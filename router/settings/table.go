@@ -47,7 +47,6 @@ type TopicProperties struct {
 	ReplicationFactor int
 	// RecordBytesMax is the nodes' record size limit.
 	RecordBytesMax int
-	ClusterVersion raftcore.Version
 	// MessageMaxBytes is the cluster-wide default of max.message.bytes, or empty.
 	MessageMaxBytes string
 	// LeadersPreference is the cluster-wide default of leaders.preference, or empty.
@@ -341,40 +340,6 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 	return true
 }
 
-// existsInClusterVersion7 reports whether setting s exists in older builds, which support only
-// cluster version 7.
-func (s *Setting) existsInClusterVersion7() bool {
-	switch s.Name {
-	case topicsetting.DeadLetterEnable, topicsetting.DownconversionEnable, topicsetting.MaxDecompressedMessageBytes,
-		topicsetting.MessageFormatVersion, topicsetting.RemoteCopyLagBytes, topicsetting.RemoteCopyLagMs,
-		topicsetting.TimestampDifferenceMaxMs:
-		return false
-	}
-	return true
-}
-
-// isValidInClusterVersion7 reports whether older builds, which support only cluster version 7,
-// accept the given value for setting s. The value must be valid and normalized. A value that those
-// builds reject requires raftcore.FeatureExtendedTopicSettings.
-func (s *Setting) isValidInClusterVersion7(t TopicProperties, value string) bool {
-	switch s.Name {
-	case topicsetting.CleanupPolicy:
-		return value == metadata.DeletePolicy || value == metadata.CompactPolicy
-	case topicsetting.MaxCompactionLagMs, topicsetting.MinCleanableDirtyRatio, topicsetting.CompressionType,
-		topicsetting.GzipLevel, topicsetting.LZ4Level, topicsetting.ZstdLevel, topicsetting.TimestampType,
-		topicsetting.TimestampAfterMaxMs, topicsetting.TimestampBeforeMaxMs, topicsetting.FollowerThrottledReplicas,
-		topicsetting.LeaderThrottledReplicas, topicsetting.LocalRetentionBytes, topicsetting.LocalRetentionMs:
-		return value == s.defaultValue(t)
-	case topicsetting.MaxMessageBytes:
-		return checkRange(1, int64(t.RecordBytesMax))(t, value) == nil
-	case topicsetting.RetentionMs, topicsetting.RetentionBytes:
-		return value == unlimitedValue || parseIntOrMinInt64(value) >= 1
-	case topicsetting.InternalSegmentBytes:
-		return parseIntOrMinInt64(value) >= 1
-	}
-	return s.existsInClusterVersion7()
-}
-
 func (t TopicProperties) quorumSize() int { return raftcore.QuorumSize(t.ReplicationFactor) }
 
 func checkMinInsyncReplicas(t TopicProperties, value string) error {
@@ -399,7 +364,7 @@ func defaultRetentionMs(t TopicProperties) string {
 }
 
 // awaitsCompactionOptIn reports whether a topic has cleanup.policy=compact but is not being
-// compacted. Such a topic got the policy before the cluster supported raftcore.FeatureCompaction.
+// compacted. Such a topic got the policy from a release without compaction.
 // It keeps every record until an operator opts in to compaction.
 func awaitsCompactionOptIn(c *metav1.TopicConfig) bool {
 	return metadata.CleanupPolicyOf(c) == metadata.CleanupPolicies{Compact: true} && !c.GetCompacting()

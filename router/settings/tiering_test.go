@@ -5,7 +5,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func TestOnlySourceLowersRetentionBelowLocalRetention(t *testing.T) {
@@ -16,7 +15,7 @@ func TestOnlySourceLowersRetentionBelowLocalRetention(t *testing.T) {
 				{Name: topicsetting.LocalRetentionMs, Value: new("2000")},
 				{Name: topicsetting.RemoteStorageEnable, Value: new("true")},
 			}},
-			ReplicationFactor: 3, ClusterVersion: raftcore.Version10, FollowsSource: followsSource,
+			ReplicationFactor: 3, FollowsSource: followsSource,
 		}
 
 		_, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: topicsetting.RetentionMs, Value: new("1000")}})

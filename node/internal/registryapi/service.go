@@ -37,7 +37,6 @@ type Config struct {
 	Recovery  uint64                   // the number of the latest disaster recovery, or 0
 	Conn      grpc.ClientConnInterface // the in-process connection to the node's services
 	Meta      func() *metadata.State   // the node's metadata, which may be stale
-	Version   func() raftcore.Version  // the cluster version
 	Gate      *access.Gate
 	Parse     schema.Parser
 	Logger    *slog.Logger

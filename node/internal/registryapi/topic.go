@@ -14,7 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/registry"
@@ -147,9 +146,8 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 			MirrorStartMillis: t.GetMirror().GetStartMs(),
 			UndeletedMillis:   t.GetUndeletedMs(),
 		},
-		HasEarlierReleases: !c.Version().Has(raftcore.FeatureMessageNumbering),
-		RecoveryCount:      int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
-		NowMillis:          time.Now().UnixMilli(),
+		RecoveryCount: int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
+		NowMillis:     time.Now().UnixMilli(),
 	}
 
 	if state.NextOffset == 0 {
@@ -165,10 +163,6 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 
 // currentMirror asks the metadata leader for the topic's mirror, which is nil if there is none.
 func (c *topicClient) currentMirror(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
-	if !c.Version().Has(raftcore.FeatureMirror) {
-		return nil, nil
-	}
-
 	resp, err := multiraftv1.NewMirrorServiceClient(c.Conn).ListMirrors(ctx, &multiraftv1.ListMirrorsRequest{})
 	return findTopic(resp.GetTopics()), err
 }
@@ -189,12 +183,6 @@ func (c *topicClient) checkComplete(ctx context.Context, t *metav1.Topic, missin
 
 // checkWritable returns an error unless the built-in registry may write to t, which may be nil.
 func (c *topicClient) checkWritable(ctx context.Context, t *metav1.Topic) error {
-	if v := c.Version(); !v.Has(raftcore.FeatureConditionalAppend) {
-		return registry.Errorf(registry.NotPermitted, "changing schemas requires cluster version %d, and the cluster "+
-			"is at version %d; upgrade all nodes, then run mrctl cluster finalize",
-			raftcore.FeatureConditionalAppend.Version(), v)
-	}
-
 	ctx, cancel := c.beginAttempt(ctx)
 	defer cancel()
 

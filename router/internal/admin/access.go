@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,10 +26,6 @@ type AccessAdmin struct{ deps *Deps }
 func (s *AccessAdmin) commitAccessChange(
 	ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error),
 ) (*metadata.Access, error) {
-	if !s.deps.Backend.Version().Has(raftcore.FeatureAccessControl) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
-	}
-
 	for {
 		before := s.deps.Backend.Table().Meta.Access()
 		c, err := build(before)
@@ -44,22 +38,6 @@ func (s *AccessAdmin) commitAccessChange(
 		// command if the revision has changed.
 		if s.deps.Config.AccessGate.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
-		}
-		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) &&
-			!s.deps.Backend.Version().Has(raftcore.FeatureACLHostRanges) {
-			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
-		}
-		if slices.ContainsFunc(c.GetRules(), isTransactionalIDRule) &&
-			!s.deps.Backend.Version().Has(raftcore.FeatureTransactions) {
-			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTransactionalIDACLs,
-				raftcore.FeatureTransactions)
-		}
-		if slices.ContainsFunc(c.GetRules(), isSubjectRule) &&
-			!s.deps.Backend.Version().Has(raftcore.FeatureSubjectACLs) {
-			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
-		}
-		if namesGroup(c) && !s.deps.Backend.Version().Has(raftcore.FeatureGroupPrincipals) {
-			return nil, errGroupsNeedUpgrade(s.deps.Backend)
 		}
 
 		revision := before.Revision()
@@ -93,28 +71,15 @@ func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (re
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	before := s.deps.Backend.Table().Meta.Access().Revision()
 	revision, err := change()
 	if err != nil {
 		return err
 	}
 
-	// A leader on an older build returns no revision. Then wait for the next one.
-	revision = max(revision, before+1)
 	s.deps.CallTracker.PollUntil(ctx, func() bool {
 		return s.deps.Backend.Table().Meta.Access().Revision() >= revision
 	})
 	return nil
-}
-
-func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
-func isSubjectRule(r *metav1.Rule) bool         { return r.GetKind() == uint32(acl.Subject) }
-
-// namesGroup reports whether a change stores an ACL for a group, or a user who is in one.
-func namesGroup(c *metav1.ChangeAccess) bool {
-	isForGroup := func(r *metav1.Rule) bool { return strings.HasPrefix(r.GetPrincipal(), acl.GroupPrefix) }
-	return slices.ContainsFunc(c.GetRules(), isForGroup) ||
-		slices.ContainsFunc(c.GetUsers(), func(u *metav1.User) bool { return len(u.GetGroups()) > 0 })
 }
 
 // runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If
@@ -133,11 +98,6 @@ func runAccessChangeOnLeader[T any](
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	// Every node must support access control, because a metadata leader on an older build lacks
-	// this RPC.
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
-	}
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,
 		req, serveLocally)
 }

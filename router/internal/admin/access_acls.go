@@ -11,7 +11,6 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -26,7 +25,7 @@ func (s *AccessAdmin) ChangeRules(
 ) (_ *multiraftv1.ChangeRulesResponse, err error) {
 	req = proto.CloneOf(req)
 	if len(req.GetAdd()) > 0 {
-		req.Add, err = normalizeNewACLs(s.deps.Backend, req.GetAdd())
+		req.Add, err = normalizeNewACLs(req.GetAdd())
 		if err != nil {
 			return nil, err
 		}
@@ -67,13 +66,7 @@ func (s *AccessAdmin) ChangeRules(
 
 // normalizeNewACLs validates the ACLs that a request adds, and converts their hosts to canonical
 // form. It rejects an ACL that could never match a client, unless the ACL's Verbatim field is set.
-//
-// Call it before forwarding the request. The metadata leader may run an older build that lacks this
-// check.
-func normalizeNewACLs(
-	backend request.Backend, list []*multiraftv1.AccessRule,
-) (all []*multiraftv1.AccessRule, err error) {
-	known, _ := backend.Table().Meta.KnownByAll()
+func normalizeNewACLs(list []*multiraftv1.AccessRule) (all []*multiraftv1.AccessRule, err error) {
 	for _, wanted := range list {
 		parsed, err := parseACL(wanted)
 		if err != nil {
@@ -91,21 +84,11 @@ func normalizeNewACLs(
 		}
 
 		switch {
-		case rule.Kind == acl.TransactionalID && !known.Has(raftcore.FeatureTransactions):
-			return nil, request.NeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
-		case rule.Kind == acl.Subject && !known.Has(raftcore.FeatureSubjectACLs):
-			return nil, request.NeedsUpgrade(backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
-		case strings.HasPrefix(rule.Principal, acl.GroupPrefix) && !known.Has(raftcore.FeatureGroupPrincipals):
-			return nil, errGroupsNeedUpgrade(backend)
-		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
-			return nil, request.NeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
-		// Older builds stored ACLs with CIDR ranges, but such ACLs had no effect. Restoring one
-		// from a backup would now grant access by accident. An older mrctl does not set
-		// host_is_range when it restores, so require that flag.
+		// Old backups can hold ACLs with CIDR ranges that had no effect. Restoring one must not grant
+		// access by accident, so require the flag that only a working range has.
 		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
 			return nil, reason.InvalidField("host_is_range",
-				"cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; "+
-					"if you use mrctl or the Go client, upgrade it", rule.Host)
+				"cannot add an allow ACL for the CIDR range %s: the request must set host_is_range", rule.Host)
 		// In older builds, an ACL with a non-canonical address had no effect. Reject such an allow
 		// ACL, so that restoring it from a backup grants no access by accident. Current clients
 		// send the canonical form.
@@ -118,11 +101,6 @@ func normalizeNewACLs(
 		all = append(all, toAPIAccessRule(rule))
 	}
 	return all, nil
-}
-
-func errGroupsNeedUpgrade(backend request.Backend) error {
-	return request.NeedsUpgrade(backend, "an earlier release would ignore a group's deny ACLs, so using groups",
-		raftcore.FeatureGroupPrincipals)
 }
 
 // findACLsToRemove returns the distinct stored ACLs that the entries of a removal request select.

@@ -13,7 +13,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -54,20 +53,8 @@ func (s *AccessAdmin) SetAuthorization(
 func (s *AccessAdmin) setAuthenticationRequired(
 	ctx context.Context, req *multiraftv1.SetAuthorizationRequest,
 ) (*multiraftv1.SetAuthorizationResponse, error) {
-	const feature = raftcore.FeatureRequiredAuthentication
-	// Every node must support required authentication. A metadata leader on an older build would
-	// ignore the AuthenticationRequired field, and would read the request as one to turn
-	// authorization on or off.
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(feature) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
-	}
-
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
-			if !s.deps.Backend.Version().Has(feature) {
-				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
-			}
-
 			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
 				if req.GetAuthenticationRequired() {
 					err = s.checkCanRequireAuthentication(ctx, a)
@@ -106,10 +93,6 @@ func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *meta
 func (s *AccessAdmin) bootstrapAuthorization(
 	ctx context.Context, h *dispatch.Hosted, firstUser *multiraftv1.CreateUserRequest,
 ) error {
-	if !s.deps.Backend.Version().Has(raftcore.FeatureAccessControl) {
-		return request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
-	}
-
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	*c.Authorization = true
 	if firstUser.GetName() != "" {

@@ -6,14 +6,11 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
-
-const featureNameClientQuotas = "a quota other than the byte rates of a user"
 
 // AlterQuota sets or removes limits of a user, a client ID or both.
 func (s *AccessAdmin) AlterQuota(
@@ -32,12 +29,6 @@ func (s *AccessAdmin) AlterQuota(
 		return nil, err
 	}
 
-	// A metadata leader on an earlier build has only this RPC.
-	if !c.NeedsVersion11() {
-		resp, err := s.AlterUser(ctx, byteRateChange(c))
-		return &multiraftv1.AlterQuotaResponse{Revision: resp.GetRevision()}, err
-	}
-
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterQuotaResponse, error) {
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
@@ -51,11 +42,7 @@ func (s *AccessAdmin) AlterQuota(
 }
 
 func (s *AccessAdmin) checkQuotaChange(c quotaspec.Change) error {
-	version := s.deps.Backend.Version()
-	if c.NeedsVersion11() && !version.Has(raftcore.FeatureClientQuotas) {
-		return request.NeedsUpgrade(s.deps.Backend, featureNameClientQuotas, raftcore.FeatureClientQuotas)
-	}
-	return request.ClientError(s.deps.Backend, metadata.ValidateQuotaEntity(c.Entity, version))
+	return request.ClientError(s.deps.Backend, metadata.ValidateQuotaEntity(c.Entity, s.deps.Backend.Version()))
 }
 
 // byteRateChange returns the change to the user's record, for an entity without a client ID.

@@ -9,7 +9,6 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -20,11 +19,8 @@ import (
 func (s *AccessAdmin) CreateUser(
 	ctx context.Context, req *multiraftv1.CreateUserRequest,
 ) (*multiraftv1.CreateUserResponse, error) {
-	if err := s.checkGroupsSupported(req.GetGroups()); err != nil {
-		return nil, err
-	}
 	if len(req.GetRules()) > 0 {
-		normalized, err := normalizeNewACLs(s.deps.Backend, req.GetRules())
+		normalized, err := normalizeNewACLs(req.GetRules())
 		if err != nil {
 			return nil, err
 		}
@@ -56,15 +52,6 @@ func (s *AccessAdmin) CreateUser(
 		})
 }
 
-// checkGroupsSupported must run before a request is forwarded, because an older leader would ignore its groups.
-func (s *AccessAdmin) checkGroupsSupported(groups []string) error {
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); len(groups) > 0 &&
-		!known.Has(raftcore.FeatureGroupPrincipals) {
-		return errGroupsNeedUpgrade(s.deps.Backend)
-	}
-	return nil
-}
-
 func sortedGroups(names []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
@@ -73,10 +60,6 @@ func sortedGroups(names []string) []string {
 func (s *AccessAdmin) AlterUser(
 	ctx context.Context, req *multiraftv1.AlterUserRequest,
 ) (*multiraftv1.AlterUserResponse, error) {
-	if err := s.checkGroupsSupported(req.GetGroups().GetNames()); err != nil {
-		return nil, err
-	}
-
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 			if len(req.GetKeys()) == 0 && req.Quota == nil && req.Groups == nil {

@@ -23,8 +23,6 @@ type Deps struct {
 type AppendLimits interface {
 	// RecordBytesMax returns the size of the largest record that a topic accepts.
 	RecordBytesMax(topicID uint64) uint32
-	// ClusterSupportsCompression reports whether the cluster version allows compressed batches.
-	ClusterSupportsCompression() bool
 }
 
 // PartitionLogs gives access to the stored logs of this node's partition replicas.

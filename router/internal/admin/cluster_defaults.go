@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"maps"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -99,25 +98,6 @@ func (s *TopicAdmin) validateDefaultChanges(changes []*metav1.TopicSetting) ([]*
 		return nil, reason.InvalidField("changes", "the request must set or reset at least one default")
 	}
 
-	// Check before forwarding too, because a metadata leader of an earlier release lacks the call.
-	if !s.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "changing cluster-wide defaults",
-			raftcore.FeatureClusterDefaults)
-	}
-
-	isUnsupported := func(c *metav1.TopicSetting) bool {
-		return !s.deps.Backend.Version().Has(settings.FeatureOfDefault(c.GetName()))
-	}
-	for _, c := range changes {
-		if c.Value != nil && isUnsupported(c) {
-			return nil, request.NeedsUpgrade(s.deps.Backend, "setting "+c.GetName(),
-				settings.FeatureOfDefault(c.GetName()))
-		}
-	}
-
-	// A metadata leader of an earlier release would reject the reset of a default that it does not know.
-	changes = slices.DeleteFunc(changes, isUnsupported)
-
 	nodeCount := len(s.deps.Backend.Table().Meta.Nodes())
 	changed := settings.ClusterDefaults(metadata.MergeClusterDefaults(nil, changes))
 	if replicas := changed.ReplicationFactor(nodeCount); int(replicas) > nodeCount {
@@ -166,10 +146,6 @@ func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.Top
 // CurrentDefaults returns the cluster-wide defaults for a new topic. It asks the metadata leader,
 // because this node may not yet have applied a change that another node has acknowledged.
 func (d *Direct) CurrentDefaults(ctx context.Context) (map[string]string, error) {
-	if !d.admin.Topics.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
-		return nil, nil
-	}
-
 	resp, err := d.admin.Topics.DescribeClusterDefaults(ctx, new(multiraftv1.DescribeClusterDefaultsRequest))
 	return resp.GetDefaults(), err
 }

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit/brokertest"
 )
 
@@ -28,26 +26,5 @@ func TestResetReturnsToDefaultOfCreation(t *testing.T) {
 		if topic, _ := f.Meta().Topic(id); topic.GetConfig().GetRetentionMs() != 2_592_000_000 {
 			t.Errorf("config after the reset = %v, want a retention of 30 days", topic.GetConfig())
 		}
-	})
-}
-
-func TestTieringDefaultAndMoveNeedVersion11(t *testing.T) {
-	brokertest.Run(t, brokertest.Options{Version: raftcore.Version10}, func(t *testing.T, f *brokertest.Fixture) {
-		_, defaultErr := f.TopicAdmin.AlterClusterDefaults(t.Context(),
-			&multiraftv1.AlterClusterDefaultsRequest{Changes: brokertest.Settings("remote.storage.enable", "true")})
-		_, moveErr := f.RemoteAdmin.ClaimRemoteStorage(t.Context(), &multiraftv1.ClaimRemoteStorageRequest{Move: true})
-
-		for operation, err := range map[string]error{"the default": defaultErr, "the move": moveErr} {
-			if reason.FromError(err) != reason.UpgradeIncomplete {
-				t.Errorf("%s at version 10 = %v, want UPGRADE_INCOMPLETE", operation, err)
-			}
-		}
-	})
-}
-
-func TestOffsetsTopicNeedsVersion11(t *testing.T) {
-	brokertest.Run(t, brokertest.Options{Version: raftcore.Version10}, func(t *testing.T, f *brokertest.Fixture) {
-		f.Want(reason.UpgradeIncomplete)(f.TopicAdmin.AlterClusterDefaults(t.Context(),
-			&multiraftv1.AlterClusterDefaultsRequest{Changes: brokertest.Settings("offsets.topic.enable", "true")}))
 	})
 }

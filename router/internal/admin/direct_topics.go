@@ -18,7 +18,7 @@ import (
 // The admin operations in this file are forwarded to the metadata leader.
 
 // TopicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
-// its replication factor and the cluster version.
+// its replication factor.
 func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
 	return topicValidationProperties(d.deps, c, replicas)
 }

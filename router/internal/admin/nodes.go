@@ -45,19 +45,14 @@ func (s *NodeAdmin) RegisterNode(
 		BootId:      req.GetBootId(),
 		Rules:       req.GetRules(),
 		KafkaAddrs:  req.GetKafkaAddrs(),
-	}
-	if s.deps.Backend.Version().Has(raftcore.FeatureLargeBatches) {
-		node.BatchBytesMax = req.GetBatchBytesMax()
-	}
-	if s.deps.Backend.Version().Has(raftcore.FeatureTieredStorage) {
-		node.RemoteStorage = req.GetRemoteStorage()
-	}
-	if s.deps.Backend.Version().Has(raftcore.FeatureMemoryLimits) {
-		node.MemoryBytes, node.ReplicasMax = req.GetMemoryBytes(), req.GetReplicasMax()
-	}
-	if s.deps.Backend.Version().Has(raftcore.FeatureListenerNames) {
-		node.KafkaListenerNames = req.GetKafkaListenerNames()
-		node.KafkaListenerRequiresAuth = req.GetKafkaListenerRequiresAuth()
+
+		BatchBytesMax: req.GetBatchBytesMax(),
+		RemoteStorage: req.GetRemoteStorage(),
+		MemoryBytes:   req.GetMemoryBytes(),
+		ReplicasMax:   req.GetReplicasMax(),
+
+		KafkaListenerNames:        req.GetKafkaListenerNames(),
+		KafkaListenerRequiresAuth: req.GetKafkaListenerRequiresAuth(),
 	}
 
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
@@ -112,8 +107,7 @@ func checkKafkaListeners(n *metav1.Node) error {
 }
 
 // checkKafkaAddrs validates a node's advertised Kafka addresses before they are proposed. The
-// metadata state machine must not validate them: older builds accept any address, so the replicas
-// would diverge.
+// metadata state machine must not validate them, because existing log entries can hold any address.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
 		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d",

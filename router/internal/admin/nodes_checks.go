@@ -42,8 +42,7 @@ func DrainProgress(b request.Backend, n raftcore.NodeID,
 }
 
 // CheckNodeRemoval returns an error if the metadata leader b must not propose c. The state machine
-// checks c again, but it does not know the actual voters of the metadata Raft group, and it
-// overlooks coordinators before raftcore.FeatureFullRemovalCheck.
+// checks c again, but it does not know the actual voters of the metadata Raft group.
 func CheckNodeRemoval(b request.Backend, c *metav1.RemoveNode) error {
 	t := b.Table()
 	n := raftcore.NodeID(c.GetNodeId())

@@ -27,10 +27,6 @@ func (s *NodeAdmin) DemoteNode(
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	// The leader may run an earlier release, which lacks this call.
-	if !s.deps.Backend.Version().Has(raftcore.FeatureDemotion) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "demoting a node", raftcore.FeatureDemotion)
-	}
 
 	id, want := raftcore.NodeID(req.GetNodeId()), metav1.Demotion_DEMOTION_MANUAL
 	if req.GetCancel() {

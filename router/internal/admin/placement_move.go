@@ -31,8 +31,6 @@ func (s *PlacementAdmin) MovePartition(
 	defer cancel()
 
 	switch n := len(req.GetNodes()); {
-	// A cancel request must not list nodes, because a metadata leader on an older build would
-	// ignore the cancel flag and start a move.
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):
 		return nil, reason.InvalidField("cancel",
 			"a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
@@ -96,16 +94,14 @@ func (s *PlacementAdmin) movePartitionAsLeader(
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
 
-		if s.deps.Backend.Version().Has(raftcore.FeatureRebalancing) {
-			// Wait until the local metadata shows the partition as pinned (excluded from
-			// rebalancing). awaitMoveApplied does not cover a request that names the partition's
-			// current nodes: such a request pins the partition, but creates no new move ID to wait
-			// for.
-			awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
-				group, exists := meta.Group(g)
-				return !exists || group.Pinned
-			})
-		}
+		// Wait until the local metadata shows the partition as pinned (excluded from
+		// rebalancing). awaitMoveApplied does not cover a request that names the partition's
+		// current nodes: such a request pins the partition, but creates no new move ID to wait
+		// for.
+		awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
+			group, exists := meta.Group(g)
+			return !exists || group.Pinned
+		})
 	}
 
 	return s.moveProgress(ctx, g, id), nil

@@ -19,8 +19,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-const featureNameRebalancing = "automatic rebalancing"
-
 // rebalancingListEntriesMax limits each list of moves or partitions in a DescribeRebalancing
 // response.
 const rebalancingListEntriesMax = 1000
@@ -45,9 +43,6 @@ func (s *PlacementAdmin) DescribeRebalancing(
 	if resp, ok, err := request.ForwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.deps.Routes,
 		req); ok || err != nil {
 		return resp, request.ClientError(s.deps.Backend, err)
-	}
-	if !s.deps.Backend.Version().Has(raftcore.FeatureRebalancing) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
 
 	meta := s.deps.Backend.Table().Meta
@@ -116,9 +111,7 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 }
 
 // runRebalancingRequest calls change on the metadata leader, to serve a request that alters replica
-// rebalancing. It fails if the cluster version does not support rebalancing. Before forwarding, it
-// also checks that every node's build supports rebalancing, so that the request cannot reach a
-// leader that lacks the RPC.
+// rebalancing.
 func runRebalancingRequest[T any](
 	ctx context.Context,
 	s *PlacementAdmin,
@@ -133,37 +126,15 @@ func runRebalancingRequest[T any](
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
-	}
-
-	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
-			if !s.deps.Backend.Version().Has(raftcore.FeatureRebalancing) {
-				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
-			}
-			return change(ctx, h)
-		})
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req, change)
 }
 
 // SetRebalancing turns automatic replica moves on or off.
 func (s *PlacementAdmin) SetRebalancing(
 	ctx context.Context, req *multiraftv1.SetRebalancingRequest,
 ) (*multiraftv1.SetRebalancingResponse, error) {
-	// Check before forwarding, because a metadata leader of an earlier release would ignore the field.
-	if req.GetSpreadTopics() && !s.deps.Backend.Version().Has(raftcore.FeatureTopicSpreading) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "spreading topics", raftcore.FeatureTopicSpreading)
-	}
-
 	return runRebalancingRequest(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
-			// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
-			// its version is first recorded. If that happened later, it could overwrite the client's
-			// setting.
-			if err := (&TopicAdmin{s.deps}).raiseClusterVersion(ctx, h); err != nil {
-				return nil, err
-			}
-
 			c := &metav1.SetRebalancing{Enabled: req.GetEnabled(), SpreadTopics: req.GetSpreadTopics()}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_SetRebalancing{SetRebalancing: c},

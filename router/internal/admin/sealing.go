@@ -23,11 +23,6 @@ func (s *NodeAdmin) SetSealing(
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	// The leader may run an earlier release, which lacks this call.
-	if !s.deps.Backend.Version().Has(raftcore.FeatureSealedFiles) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "sealing", raftcore.FeatureSealedFiles)
-	}
-
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetSealingResponse, error) {
 			c := &metav1.AlterCluster{SealingPaused: new(req.GetPaused())}

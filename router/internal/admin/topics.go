@@ -43,16 +43,11 @@ func (s *TopicAdmin) CreateTopic(
 		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes",
 			n, metadata.RequestIDBytes)
 	}
-	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+	if err := checkAssignmentsSize(req.GetAssignments()); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
-		return nil, err
-	}
-	if req.GetMirror() != nil {
-		if err := mirrors.CheckBuilds(s.deps.Backend); err != nil {
-			return nil, err
-		}
+	if err := metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()); err != nil {
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
@@ -64,20 +59,9 @@ func (s *TopicAdmin) CreateTopic(
 func (s *TopicAdmin) createTopicAsLeader(
 	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest,
 ) (*multiraftv1.CreateTopicResponse, error) {
-	if err := s.raiseClusterVersion(ctx, h); err != nil {
-		return nil, err
-	}
-	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
-		return nil, err
-	}
-
 	var mirror *metav1.Mirror
 	if req.GetMirror() != nil {
-		if err := mirrors.CheckSupported(s.deps.Backend); err != nil {
-			return nil, err
-		}
-		mirror = mirrors.NewMirror(req.GetMirror(), s.deps.Backend.Version(),
-			cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli()))
+		mirror = mirrors.NewMirror(req.GetMirror(), cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli()))
 	}
 
 	config, err := s.newTopicConfig(req)
@@ -86,10 +70,6 @@ func (s *TopicAdmin) createTopicAsLeader(
 	}
 	if err != nil {
 		return nil, err
-	}
-	if len(req.GetFirstOffsets()) > 0 && !s.deps.Backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets,
-			raftcore.FeatureNonzeroFirstOffset)
 	}
 
 	// As in Kafka, an application that ensures that its topic exists needs no quota.
@@ -137,15 +117,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		config.RetentionDefaults = defaults
 	}
 
-	switch {
-	case len(req.GetSettings()) == 0 && !req.GetCompacting():
+	if len(req.GetSettings()) == 0 && !req.GetCompacting() {
 		return config, nil
-	case req.GetCompacting() && !s.deps.Backend.Version().Has(raftcore.FeatureCompaction):
-		// Do not propose the command. Nodes on older builds would ignore the compaction field and
-		// create a topic without compaction.
-		return nil, request.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
-	case !s.deps.Backend.Version().Has(raftcore.FeatureTopicSettings):
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 
 	config, _, err := applyTopicSettingChanges(topicValidationProperties(s.deps, config, req.GetReplicas()),
@@ -173,8 +146,7 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		return nil, err
 	}
 
-	config.Compacting = metadata.CleanupPolicyOf(config).Compact &&
-		s.deps.Backend.Version().Has(raftcore.FeatureCompaction)
+	config.Compacting = metadata.CleanupPolicyOf(config).Compact
 	if req.Compacting != nil {
 		config.Compacting = req.GetCompacting()
 	}
@@ -258,14 +230,8 @@ func (s *TopicAdmin) AddPartitions(
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+	if err := checkAssignmentsSize(req.GetAssignments()); err != nil {
 		return nil, err
-	}
-
-	// Every node must support adding partitions, because a metadata leader on an older build lacks
-	// this RPC.
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
@@ -279,12 +245,6 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 ) (*multiraftv1.AddPartitionsResponse, error) {
 	id, err := topicIDOf(s.deps.Backend.Table(), req)
 	if err != nil {
-		return nil, err
-	}
-	if !s.deps.Backend.Version().Has(raftcore.FeatureAddPartitions) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
-	}
-	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
 		return nil, err
 	}
 

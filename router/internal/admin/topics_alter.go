@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -58,17 +57,13 @@ func toMetadataSettings(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSe
 }
 
 // topicValidationProperties returns the facts that are needed to validate a topic's Kafka configs,
-// such as its replication factor and the cluster version.
+// such as its replication factor.
 func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
-	// While the cluster version is being raised, the version in the local store and the version in
-	// the metadata can briefly differ. Use the higher one.
-	version := max(s.Backend.Version(), s.Backend.Table().Meta.Version())
 	defaults := settings.DefaultsOf(s.Backend.Table().Meta)
 	return settings.TopicProperties{
 		Config:            c,
 		ReplicationFactor: int(replicas),
 		RecordBytesMax:    s.Config.RecordBytesMax,
-		ClusterVersion:    version,
 		MessageMaxBytes:   defaults[settings.MessageMaxBytes],
 		LeadersPreference: defaults[topicsetting.LeadersPreference],
 
@@ -82,9 +77,6 @@ func applyTopicSettingChanges(
 	t settings.TopicProperties, changes []*metav1.TopicSetting,
 ) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
 	next, normalized, err := settings.ApplyChanges(t, changes)
-	if invalid, ok := errors.AsType[*settings.InvalidSettingError](err); ok && invalid.NeedsUpgrade {
-		return nil, nil, reason.Errorf(reason.UpgradeIncomplete, "%v", err)
-	}
 	if err != nil {
 		return nil, nil, reason.InvalidField("settings", "%v", err)
 	}
@@ -110,10 +102,6 @@ func (s *TopicAdmin) AlterTopic(
 			"the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
 	}
 
-	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
-		return nil, err
-	}
-
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
@@ -126,13 +114,6 @@ func (s *TopicAdmin) alterTopicAsLeader(
 	id, err := topicIDOf(s.deps.Backend.Table(), req)
 	if err != nil {
 		return nil, err
-	}
-	if req.Replicas != nil && !s.deps.Backend.Version().Has(raftcore.FeatureAlterReplicationFactor) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
-			raftcore.FeatureAlterReplicationFactor)
-	}
-	if req.Compacting != nil && !s.deps.Backend.Version().Has(raftcore.FeatureCompaction) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
 	}
 
 	change, err := s.buildAlterCommand(id, req)
@@ -166,7 +147,7 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		return !ok || proto.Equal(now.GetConfig(), topic.GetConfig()) ||
 			!proto.Equal(now.GetConfig(), current.GetConfig())
 	})
-	if affectsRetentionOrCompaction(change, topic.GetConfig(), s.deps.Backend.Version()) {
+	if affectsRetentionOrCompaction(change, topic.GetConfig()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
 
@@ -181,13 +162,12 @@ func (s *TopicAdmin) alterTopicAsLeader(
 
 // affectsRetentionOrCompaction reports whether command c may change which records are removed by
 // retention or compaction. The argument named after is the topic's config with c applied.
-func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
+func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig) bool {
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil ||
 		slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
 			name := s.GetName()
-			return name == topicsetting.CleanupPolicy && v.Has(raftcore.FeatureCompaction) ||
-				(name == topicsetting.RemoteStorageEnable || name == topicsetting.RemoteLogDeleteOnDisable) &&
-					v.Has(raftcore.FeatureTieredStorage) ||
+			return name == topicsetting.CleanupPolicy ||
+				name == topicsetting.RemoteStorageEnable || name == topicsetting.RemoteLogDeleteOnDisable ||
 				after.GetCompacting() &&
 					(name == topicsetting.DeleteRetentionMs || name == topicsetting.MinCompactionLagMs)
 		})
@@ -211,10 +191,6 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 		// No Kafka configs need validation. Check only the retention fields, and leave the rest of
 		// the request to the metadata state machine.
 		return c, checkPolicyAllowsRetention(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
-	}
-
-	if len(req.GetSettings()) > 0 && !s.deps.Backend.Version().Has(raftcore.FeatureTopicSettings) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 
 	before := topic.GetConfig()
@@ -253,9 +229,6 @@ func checkPolicyAllowsRetention(c *metav1.TopicConfig, millis, bytes int64) erro
 // reloadSettingsOnLeaders makes every partition leader of a topic load the topic's new settings, so
 // that no leader deletes records under the old retention. The error lists the partitions whose
 // leaders did not confirm in time.
-//
-// A leader on an older build does not reload on request, and only confirms its leadership. It uses
-// the new settings as soon as its node has applied the change.
 func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.Topic) error {
 	// Reset the forwarding hop count, because the requests to the leaders originate on this node.
 	own := request.WithOrigin(ctx, request.Origin{})

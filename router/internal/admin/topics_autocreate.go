@@ -16,29 +16,6 @@ import (
 // This file manages the list of topic names that must not be auto-created. The documentation of
 // metadata.AutoCreateBlocks explains why names are put on that list.
 
-const featureNameAutoCreateBlocklist = "blocking and unblocking topic auto-creation"
-
-// checkBlocklistSupported returns an error unless every node's build supports blocking topic
-// auto-creation. Without this check, a request could reach a metadata leader that lacks the RPC.
-func checkBlocklistSupported(core request.Backend) error {
-	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocklist) {
-		return request.NeedsUpgrade(core, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
-	}
-	return nil
-}
-
-// proposeBlocklistChange proposes a command that blocks or unblocks the auto-creation of
-// topic names. It fails if the cluster version does not support such commands.
-func (s *TopicAdmin) proposeBlocklistChange(
-	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
-) (raftcore.Outcome, error) {
-	if !s.deps.Backend.Version().Has(raftcore.FeatureAutoCreateBlocklist) {
-		return raftcore.Outcome{}, request.NeedsUpgrade(s.deps.Backend, featureNameAutoCreateBlocklist,
-			raftcore.FeatureAutoCreateBlocklist)
-	}
-	return s.deps.Proposer.ProposeCommand(ctx, h, c)
-}
-
 // BlockAutoCreate blocks the auto-creation of the topic names in req. Once it has returned
 // successfully, no node can auto-create a topic with one of those names.
 func (s *TopicAdmin) BlockAutoCreate(
@@ -62,13 +39,10 @@ func (s *TopicAdmin) BlockAutoCreate(
 	if err := metadata.ValidateAutoCreateBlocks(blocks); err != nil {
 		return nil, request.ClientError(s.deps.Backend, err)
 	}
-	if err := checkBlocklistSupported(s.deps.Backend); err != nil {
-		return nil, err
-	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
-			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
+			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}},
 			})
 			if err != nil {
@@ -104,14 +78,11 @@ func (s *TopicAdmin) UnblockAutoCreate(
 	if err := metadata.ValidateTopicName(req.GetName()); err != nil && !req.GetAll() {
 		return nil, request.ClientError(s.deps.Backend, err)
 	}
-	if err := checkBlocklistSupported(s.deps.Backend); err != nil {
-		return nil, err
-	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
-			o, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
+			o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c},
 			})
 			if err != nil {

@@ -50,12 +50,10 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
 	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
-	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() &&
-		s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
-		d.IsEmpty = d.GetRecordBytes() == 0 && s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) &&
-			s.isKnownToBeEmpty(ctx, topic)
+		d.IsEmpty = d.GetRecordBytes() == 0 && s.isKnownToBeEmpty(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
 	}
 
@@ -92,15 +90,6 @@ func (s *TopicAdmin) clusterTimeMillis() int64 {
 	return 0
 }
 
-// checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise
-// the request could reach a metadata leader that lacks the RPC.
-func (s *TopicAdmin) checkUndeleteSupported() error {
-	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndeleteTopic) {
-		return request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
-	}
-	return nil
-}
-
 // UndeleteTopic restores a deleted topic and waits until its partitions have leaders.
 func (s *TopicAdmin) UndeleteTopic(
 	ctx context.Context, req *multiraftv1.UndeleteTopicRequest,
@@ -113,10 +102,6 @@ func (s *TopicAdmin) UndeleteTopic(
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if err := s.checkUndeleteSupported(); err != nil {
-		return nil, err
-	}
-
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteTopicAsLeader(ctx, h, req)
@@ -126,10 +111,6 @@ func (s *TopicAdmin) UndeleteTopic(
 func (s *TopicAdmin) undeleteTopicAsLeader(
 	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest,
 ) (*multiraftv1.UndeleteTopicResponse, error) {
-	if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
-	}
-
 	table := s.deps.Backend.Table()
 	id, err := deletedTopicID(table, req)
 	if err != nil {
@@ -213,20 +194,12 @@ func (s *TopicAdmin) ListDeletedTopics(
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. Do
-	// not query the metadata leader, whose build may lack this RPC.
-	if s.checkUndeleteSupported() != nil {
-		return &multiraftv1.ListDeletedTopicsResponse{}, nil
-	}
 	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
 
 	meta := s.deps.Backend.Table().Meta
-	resp := &multiraftv1.ListDeletedTopicsResponse{}
-	if s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
-		resp.KeepMs = meta.KeepDeletedMillis()
-	}
+	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: meta.KeepDeletedMillis()}
 
 	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), compareByNameThenNewestDeletion) {
 		t := d.GetTopic()
@@ -263,15 +236,8 @@ func (s *TopicAdmin) KeepDeletedTopics(
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if err := s.checkUndeleteSupported(); err != nil {
-		return nil, err
-	}
-
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-			if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
-				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
-			}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}},
 			})

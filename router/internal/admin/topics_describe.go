@@ -6,7 +6,6 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -56,9 +55,9 @@ func (s *TopicAdmin) describeTopic(
 		RetentionBytes:  retention.GetRetentionBytes(),
 		Settings:        toAPISettings(topic.GetConfig().GetSettings()),
 		Compacting:      topic.GetConfig().GetCompacting(),
-		TakesCompressed: s.deps.Limits.ClusterSupportsCompression(),
+		TakesCompressed: true,
 
-		TakesExpectedOffset: s.deps.Backend.Version().Has(raftcore.FeatureConditionalAppend),
+		TakesExpectedOffset: true,
 		Following:           metadata.IsFollowing(topic),
 		WasTiered:           topic.GetConfig().GetWasTiered(),
 		RetentionDefaults:   topic.GetConfig().GetRetentionDefaults(),

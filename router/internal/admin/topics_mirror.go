@@ -14,8 +14,7 @@ import (
 // checkMirrorChange keeps a following topic equal to its source, and a promoted topic safe from a
 // late change by its copier. t may be nil.
 //
-// A topic without a selection accepts every change, because its copier may be of an earlier release
-// and does not mark its requests.
+// A topic without a selection accepts every change, because its copier does not mark its requests.
 func checkMirrorChange(t *metav1.Topic, field string, isFromSource, isChange bool) error {
 	switch {
 	case isFromSource && metadata.IsPromoted(t):

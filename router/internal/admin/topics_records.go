@@ -44,10 +44,6 @@ func (s *TopicAdmin) DeleteRecords(
 		return nil, reason.Errorf(reason.TopicReadOnly,
 			"cannot delete records of topic %s: the topic is a read-only mirror of another cluster", t.GetName())
 	}
-	if !s.deps.Backend.Version().Has(raftcore.FeatureDeleteRecordsCall) {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "deleting records with this call",
-			raftcore.FeatureDeleteRecordsCall)
-	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteRecordsResponse, error) {

@@ -53,9 +53,6 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 	commit := &multiraftv1.CommitOffsetsRequest{}
 	for _, o := range req.GetOffsets() {
 		if o.GetOffset() == coordinator.NoSourceOffset {
-			if err := mirrors.CheckRepairSupported(s.deps.Backend); err != nil {
-				return nil, err
-			}
 			o = &multiraftv1.OffsetToCommit{TopicId: o.GetTopicId(), Partition: o.GetPartition()}
 		}
 		commit.Offsets = append(commit.Offsets, o)

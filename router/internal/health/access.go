@@ -40,7 +40,7 @@ func (c *ClusterView) superUserNotes() []*multiraftv1.HealthReason {
 	var first *multiraftv1.NodeStatusResponse
 	for _, n := range c.nodes {
 		switch s := c.statusByNode[raftcore.NodeID(n.GetNodeId())]; {
-		case len(s.GetSuperUsersHash()) == 0:
+		case s == nil:
 		case first == nil:
 			first = s
 		case !bytes.Equal(s.GetSuperUsersHash(), first.GetSuperUsersHash()):
@@ -131,22 +131,4 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 	}
 
 	return nil
-}
-
-// distinguishedNameNotes lists the ACLs that begin to apply to certificates when the upgrade is finalized.
-func (c *ClusterView) distinguishedNameNotes() []*multiraftv1.HealthReason {
-	if c.meta.Version().Has(raftcore.FeatureDistinguishedNames) {
-		return nil
-	}
-
-	var list FindingList
-	for _, r := range c.meta.Access().Rules().List() {
-		if _, ok := acl.DistinguishedNameOf(r.Principal); ok && metadata.ReasonACLNeverMatches(r) == "" {
-			list.Add(fmt.Sprintf("an ACL will begin to apply after mrctl cluster finalize: %s",
-				quote.Printable(r.String())),
-				"until then, a certificate matches only by its common name, and this ACL has no effect on it",
-				"if you do not want the ACL, run: "+removeACLCommand(r))
-		}
-	}
-	return list.findingsWithOverflowSummary()
 }

@@ -14,10 +14,9 @@ import (
 func TestHealthNotesDifferentSuperUsers(t *testing.T) {
 	hash := func(admins ...string) []byte { return access.NewGate(access.Config{Admins: admins}).AdminsHash() }
 	c := ClusterView{
-		nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}},
-		// Node 1 runs an earlier release, and node 5 is down.
+		nodes: []*metav1.Node{{NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}},
+		// Node 5 is down.
 		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{
-			1: {NodeId: 1},
 			2: {NodeId: 2, SuperUsersHash: hash("User:a", "User:b")},
 			3: {NodeId: 3, SuperUsersHash: hash("User:b", "User:a", "User:b")},
 			4: {NodeId: 4, SuperUsersHash: hash()},

@@ -6,7 +6,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -14,14 +13,9 @@ import (
 // compacted. Such a topic does not make the cluster unhealthy. Topics are normally in this state
 // after an upgrade from a release without compaction, and their owners may want to keep all
 // records.
-func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Version) []*multiraftv1.HealthReason {
-	why := "compaction was turned off, or the topic got its policy before the cluster supported compaction"
-	try := "if the topic needs only the latest record of each key, run "
-	if !clusterVersion.Has(raftcore.FeatureCompaction) {
-		why = fmt.Sprintf("compaction requires cluster version %d, and the cluster is at version %d",
-			raftcore.FeatureCompaction.Version(), clusterVersion)
-		try = "upgrade all nodes and run mrctl cluster finalize. Then, " + try
-	}
+func uncompactedTopicNotes(topics []*metav1.Topic) []*multiraftv1.HealthReason {
+	const why = "compaction was turned off, or the topic got its policy before the cluster supported compaction"
+	const try = "if the topic needs only the latest record of each key, run "
 
 	var notes FindingList
 	for _, t := range topics {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func TestHealthReportsUncompactedTopics(t *testing.T) {
@@ -28,15 +27,9 @@ func TestHealthReportsUncompactedTopics(t *testing.T) {
 		topic("paused", "compact,delete", false),
 	}
 
-	for _, version := range []raftcore.Version{raftcore.Version7, raftcore.Version8} {
-		notes := uncompactedTopicNotes(topics, version)
-		if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") ||
-			!strings.HasSuffix(notes[0].GetTry(), "mrctl topic alter old --compaction on") {
-			t.Fatalf("version %d: the notes are %v, want the topics old and paused", version, notes)
-		}
-		if strings.Contains(notes[0].GetTry(), "cluster finalize") != (version == raftcore.Version7) {
-			t.Errorf("version %d: advice for an uncompacted topic = %q, want \"cluster finalize\" in it "+
-				"exactly at version 7", version, notes[0].GetTry())
-		}
+	notes := uncompactedTopicNotes(topics)
+	if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") ||
+		!strings.HasSuffix(notes[0].GetTry(), "mrctl topic alter old --compaction on") {
+		t.Errorf("uncompactedTopicNotes() = %v, want the topics old and paused", notes)
 	}
 }

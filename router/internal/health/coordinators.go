@@ -7,7 +7,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
 )
@@ -48,10 +47,7 @@ func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 }
 
 func (c *ClusterView) coordinatorLimitAdvice() string {
-	switch {
-	case !c.meta.Version().Has(raftcore.FeatureFiveCoordinatorReplicas):
-		return "upgrade all nodes, then run mrctl cluster finalize"
-	case metadata.NewRackLayout(c.meta.Nodes()).MetadataVotersMax() < metadata.MetadataVotersMax:
+	if metadata.NewRackLayout(c.meta.Nodes()).MetadataVotersMax() < metadata.MetadataVotersMax {
 		return "add nodes to the smallest racks, until five nodes can be chosen with at most two in each rack"
 	}
 	return "add nodes until five are not draining: " + c.addNodeAdvice()

@@ -40,7 +40,7 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 }
 
 // corruptionAdvice returns how to repair a corrupt replica. The rebuild is automatic if the other
-// replicas form a majority and the cluster version supports it.
+// replicas form a majority.
 func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.ReplicaStatus) string {
 	const putBack = "If a file was moved or not copied, stop the node and put the file back. "
 	isOnlyReplica := len(g.assignedNodes) < 2 ||
@@ -69,10 +69,6 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 	case c.raftGroups[0].hasFailedReplicaOn(raftcore.NodeID(st.GetNodeId())):
 		// A node whose metadata replica has failed never learns of a rebuild.
 		return c.failedReplicaAdvice(g, raftcore.NodeID(st.GetNodeId()))
-	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorruptReplica):
-		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt " +
-			"replicas. Alternatively, replace the replica manually: " +
-			cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, " +
 			"replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))

@@ -22,32 +22,28 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 
 	members := []raftcore.NodeID{1, 2, 3}
 	for _, row := range []struct {
-		group  raftGroupState
-		raised raftcore.Version
-		try    string
+		group raftGroupState
+		try   string
 	}{
-		{raftGroupState{placement: filling}, raftcore.Version4, "the replica is being rebuilt"},
-		{raftGroupState{placement: filling, corruptReplicas: damaged}, raftcore.Version4,
+		{raftGroupState{placement: filling}, "the replica is being rebuilt"},
+		{raftGroupState{placement: filling, corruptReplicas: damaged},
 			"the replica is being rebuilt"},
-		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version4,
+		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members},
 			"the corrupt replica is rebuilt automatically"},
-		{raftGroupState{corruptReplicas: damaged, leader: 1, assignedNodes: members}, raftcore.Version3,
-			"mrctl cluster finalize"},
-		{raftGroupState{corruptReplicas: damaged, assignedNodes: members}, raftcore.Version4,
+		{raftGroupState{corruptReplicas: damaged, assignedNodes: members},
 			"start the nodes that are not alive"},
-		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]}, raftcore.Version4,
+		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]},
 			"no other replica"},
 		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[1:], voters: members[2:]},
-			raftcore.Version4, "no other replica"},
+			"no other replica"},
 	} {
 		row.group.id = 5
 		row.group.displayName = "group 5 (topic t, partition 0)"
 		row.group.topic = "t"
 		c := &ClusterView{
-			meta:                metadata.EmptyState(),
-			localClusterVersion: row.raised,
-			nodes:               []*metav1.Node{{NodeId: 1}},
-			raftGroups:          []raftGroupState{row.group},
+			meta:       metadata.EmptyState(),
+			nodes:      []*metav1.Node{{NodeId: 1}},
+			raftGroups: []raftGroupState{row.group},
 		}
 
 		reasons := c.corruptionProblems()
@@ -64,9 +60,8 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 func TestHealthAdviceForCorruptReplicaWithoutMetadata(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
 	c := &ClusterView{
-		meta:                metadata.EmptyState(),
-		localClusterVersion: raftcore.Version4,
-		nodes:               []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}},
+		meta:  metadata.EmptyState(),
+		nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}},
 		raftGroups: []raftGroupState{
 			{id: raftcore.MetadataGroup, failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 3, Failure: "failed"}}},
 			{

@@ -18,9 +18,8 @@ func TestCanStopCountsOnlyInSyncVoters(t *testing.T) {
 		{"low disk", &status{}, &status{}, multiraftv1.DiskSpace_DISK_SPACE_LOW, true, false},
 		{"critical disk", &status{}, &status{}, multiraftv1.DiskSpace_DISK_SPACE_SHORT, false, false},
 		{"stalled disk", &status{}, &status{Stalled: true}, 0, false, false},
-		{"snapshot", &status{Version: 9, FirstIndex: 9, Lagging: []uint64{3}}, &status{}, 0, false, true},
-		{"snapshot from an earlier build", &status{Version: 8, FirstIndex: 9}, &status{}, 0, false, true},
-		{"follower queried before the leader", &status{Version: 9, FirstIndex: 9}, &status{}, 0, true, false},
+		{"snapshot", &status{FirstIndex: 9, Lagging: []uint64{3}}, &status{}, 0, false, true},
+		{"follower queried before the leader", &status{FirstIndex: 9}, &status{}, 0, true, false},
 	} {
 		c := newTestClusterView(3, nodeIDs{1, 2, 3})
 		c.statusByNode[3].DiskSpace = tt.disk

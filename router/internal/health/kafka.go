@@ -107,35 +107,6 @@ func (c *ClusterView) leaderReplicaCount(n *metav1.Node) (count int) {
 	return count
 }
 
-// kafkaUpgradeRequiredNotes returns a note if nodes have Kafka addresses but the cluster version is
-// too low to serve Kafka clients. A note does not make the cluster unhealthy.
-func (c *ClusterView) kafkaUpgradeRequiredNotes() []*multiraftv1.HealthReason {
-	var waiting []raftcore.NodeID
-	for _, n := range c.nodes {
-		if id := raftcore.NodeID(n.GetNodeId()); len(c.statusByNode[id].GetKafkaAddrs()) > 0 {
-			waiting = append(waiting, id)
-		}
-	}
-
-	if max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
-		return nil
-	}
-
-	known, behind := c.meta.KnownByAll()
-	try := "mrctl cluster finalize"
-	if !known.Has(raftcore.FeatureKafkaListener) {
-		try = fmt.Sprintf("upgrade nodes %v, then run mrctl cluster finalize", behind)
-	}
-
-	return []*multiraftv1.HealthReason{{
-		What: "Kafka clients are rejected until the upgrade is finalized",
-		Why: fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. "+
-			"Serving Kafka clients requires cluster version %d, and the cluster is at version %d",
-			waiting, raftcore.FeatureKafkaListener.Version(), c.meta.Version()),
-		Try: try,
-	}}
-}
-
 // blockedAutoCreationNotes returns a health note for each topic name that may not be auto-created.
 // A name is blocked after a Kafka client has tried to create the topic with settings that were
 // rejected. A block does not make the cluster unhealthy, because any client that may create topics

@@ -88,30 +88,6 @@ func TestHealthReportsClosedKafkaListener(t *testing.T) {
 	}
 }
 
-func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
-	c := ClusterView{
-		meta:         metadata.EmptyState(),
-		nodes:        []*metav1.Node{{NodeId: 1}, {NodeId: 2}},
-		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}},
-	}
-
-	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
-		t.Errorf("kafkaUpgradeRequiredNotes() without Kafka addresses = %v, want none", notes)
-	}
-
-	c.statusByNode[2].KafkaAddrs = []string{"kafka-2:9092"}
-	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") ||
-		!strings.Contains(notes[0].GetTry(), "cluster finalize") {
-		t.Errorf("kafkaUpgradeRequiredNotes() = %v, want one note that names node 2 and advises cluster finalize",
-			notes)
-	}
-
-	c.localClusterVersion = raftcore.Version4
-	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
-		t.Errorf("kafkaUpgradeRequiredNotes() at cluster version 4 = %v, want none", notes)
-	}
-}
-
 // A new node without a Kafka listener would lead partitions that Kafka clients cannot reach.
 func TestAddNodeAdviceHasKafkaListenerLikeTheCluster(t *testing.T) {
 	for want, addrs := range map[string][]string{

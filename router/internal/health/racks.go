@@ -69,10 +69,6 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 	return movableList.findingsWithOverflowSummary(), notes
 }
 
-func (r rackFailureCheck) supportsRebalancing() bool {
-	return max(r.view.meta.Version(), r.view.localClusterVersion).Has(raftcore.FeatureRebalancing)
-}
-
 // dependentGroupsByRack returns, for each rack, the Raft groups that would lose their majority if
 // the rack failed. It omits Raft groups for which no safer placement exists. Pinned partitions,
 // whose nodes an operator chose, are returned separately.
@@ -113,10 +109,6 @@ func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]ra
 // replicas safely over the racks.
 func (r rackFailureCheck) rebalancingAdvice() string {
 	const resume = "mrctl cluster rebalance --resume"
-	if !r.supportsRebalancing() {
-		return fmt.Sprintf("automatic repair requires cluster version %d. Upgrade all nodes, "+
-			"run mrctl cluster finalize, and then run %s", raftcore.FeatureRebalancing.Version(), resume)
-	}
 	if !r.rebalancingEnabled {
 		return "rebalancing is off. To see the moves that it would make, run mrctl cluster rebalance. " +
 			"To start them, run " + resume

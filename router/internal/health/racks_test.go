@@ -17,7 +17,6 @@ type nodeIDs = []raftcore.NodeID
 // rack. Topic t has one partition for each of the given placements.
 func newViewWithRacks(racks string, metadataVoters nodeIDs, placements ...nodeIDs) *ClusterView {
 	c := newTestClusterView(uint64(len(racks)), metadataVoters)
-	c.localClusterVersion = raftcore.FeatureRebalancing.Version()
 	c.raftGroups = c.raftGroups[:1]
 	for i, n := range c.nodes {
 		n.Rack = strings.Trim(racks[i:i+1], "-")
@@ -108,7 +107,6 @@ func TestRackRepairAdvice(t *testing.T) {
 		{func() {}, "rebalancing is off"},
 		{func() { r.rebalancingEnabled = true }, "wait while the replicas are moved"},
 		{func() { delete(r.view.statusByNode, 3) }, "start the nodes of rack c"},
-		{func() { r.view.localClusterVersion-- }, "automatic repair requires cluster version 8"},
 	} {
 		step.change()
 		if !strings.HasPrefix(r.rebalancingAdvice(), step.want) {

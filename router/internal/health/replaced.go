@@ -49,11 +49,6 @@ func (c *ClusterView) unfinishedReplacementProblem(old *metav1.Node, r replaceme
 	try := fmt.Sprintf("wait while the replicas of node %d are rebuilt, and do not stop another node. "+
 		"The cluster then removes node %d. If the rebuild does not advance, see the other problems", n, n)
 
-	if !c.meta.AllReplaceAtOnce(func(id raftcore.NodeID) bool { return c.statusByNode[id] != nil }) {
-		try = fmt.Sprintf("some nodes run an earlier release, which waits for --replace-after. If the data of node %d "+
-			"is lost, start the rebuild now: mrctl node remove %d --force", n, n)
-	}
-
 	if slices.ContainsFunc(c.raftGroups, func(g raftGroupState) bool { return c.lacksQuorumWithout(&g, n) }) {
 		try = fmt.Sprintf("some Raft groups cannot be rebuilt, because a majority of their replicas is on nodes that "+
 			"are down. If the data of node %d still exists, start the node with it. Otherwise delete the topics that "+

@@ -10,16 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// canChangeReplicationFactor reports whether the cluster version supports changing a topic's
-// replication factor.
-//
-// If it does not, the health check tolerates partitions with too few replicas. An operator who
-// removed replicas on purpose has no way to lower the replication factor. The cluster would
-// therefore stay unhealthy, and that would block the rolling upgrade to a newer version.
-func (c *ClusterView) canChangeReplicationFactor() bool {
-	return max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureAlterReplicationFactor)
-}
-
 // underReplicationFindings returns a finding for each partition that has fewer voters than its
 // replication factor.
 func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
@@ -67,10 +57,6 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: %s", g.topic, c.addNodeAdvice())
 	case g.placement.Moving || g.placement.Copies() == want:
 		return "wait while the controller creates the missing replicas"
-	case !c.canChangeReplicationFactor():
-		return quote.Command(
-			"mrctl partition move %s %s --to "+formatNodeList(append(slices.Clone(g.voters), free[:missing]...)),
-			g.topic, g.partition)
 	}
 
 	try := "restore the missing replicas: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, want)

@@ -28,9 +28,8 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
 		s := ClusterView{
-			localClusterVersion: raftcore.Version3,
-			meta:                metadata.EmptyState(),
-			statusByNode:        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
+			meta:         metadata.EmptyState(),
+			statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 		}
 
 		topic := &metav1.Topic{Name: "t", Replicas: 3}

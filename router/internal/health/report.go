@@ -16,10 +16,7 @@ import (
 // enforced.
 func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.ClusterHealthResponse {
 	var reasons []*multiraftv1.HealthReason
-	notes := slices.Concat(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes(), c.finishedReplacementNotes())
-	if !c.canChangeReplicationFactor() {
-		notes = append(notes, c.underReplicationFindings()...)
-	}
+	notes := slices.Concat(c.upgradeProgressNotes(), c.finishedReplacementNotes())
 
 	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){
 		c.metadataVoterFindings,
@@ -40,14 +37,13 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
-		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)),
+		uncompactedTopicNotes(c.meta.Topics()),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode), c.queueNotes(),
 		c.offsetsTopicNotes(),
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),
 		c.demotionNotes(),
 		c.leaderPreferenceNotes(),
-		c.limitNotes(), c.failedLoginNotes(), c.identityProviderNotes(), c.distinguishedNameNotes(),
-		c.invalidRecordNotes())
+		c.limitNotes(), c.failedLoginNotes(), c.identityProviderNotes(), c.invalidRecordNotes())
 
 	resp := &multiraftv1.ClusterHealthResponse{Reasons: slices.Concat(c.replicaProblems(), reasons), Notes: notes}
 	resp.Healthy = len(resp.GetReasons()) == 0
@@ -59,11 +55,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 
 // replicaProblems returns the first part of the report, which has all findings that can be merged.
 func (c *ClusterView) replicaProblems() []*multiraftv1.HealthReason {
-	problems := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...)
-	if c.canChangeReplicationFactor() {
-		problems = append(problems, c.underReplicationFindings()...)
-	}
-	return problems
+	return slices.Concat(c.availabilityProblems(), c.closedKafkaListenerProblems(), c.underReplicationFindings())
 }
 
 // availabilityProblems returns the problems with nodes, disks and replicas that make the cluster

@@ -33,8 +33,7 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 }
 
 // divergedNodes returns the nodes whose replica has different state than the leader at the same
-// applied index. It compares the log hashes and, from cluster version 3 on, the state machine
-// hashes.
+// applied index. It compares the log hashes and the state machine hashes.
 func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
 	for _, st := range replicas {
 		applied, hash, machineHash := leader.GetApplied(), leader.GetHash(), leader.GetMachineHash()
@@ -47,8 +46,7 @@ func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Re
 			continue
 		}
 
-		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.FeatureStoredClusterVersion.Version())
-		if st.GetHash() != hash || hashed && st.GetMachineHash() != machineHash {
+		if st.GetHash() != hash || st.GetMachineHash() != machineHash {
 			nodes = append(nodes, raftcore.NodeID(st.GetNodeId()))
 		}
 	}

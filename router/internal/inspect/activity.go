@@ -9,8 +9,8 @@ import (
 )
 
 // QueryActivity asks every live node for its activity. The result omits the nodes that did not
-// respond, and those of an earlier build. The query runs with this node's permissions, so the
-// caller must check ACLs before showing the result to a client.
+// respond. The query runs with this node's permissions, so the caller must check ACLs before showing
+// the result to a client.
 func (s *StatusReporter) QueryActivity(ctx context.Context) (all []*multiraftv1.NodeActivity) {
 	nodes := s.liveNodes()
 	responses := s.statusCollector.QueryNodesConcurrently(access.ContextWithoutCaller(ctx), nodes,

@@ -14,8 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-const featureName = "mirroring"
-
 // PartitionLogs gives access to the partitions that this node leads.
 type PartitionLogs interface {
 	DeleteRecords(ctx context.Context, h *dispatch.Hosted, before raftcore.Offset) error
@@ -31,33 +29,7 @@ type Service struct {
 // New returns the Service of a node. The caller must call Run.
 func New(d *request.Deps, logs PartitionLogs) *Service { return &Service{deps: d, logs: logs} }
 
-// CheckBuilds returns an error unless every node's build supports mirrors. A request must pass it
-// before it is forwarded.
-func CheckBuilds(b request.Backend) error {
-	if known, _ := b.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureMirror) {
-		return CheckSupported(b)
-	}
-	return nil
-}
-
-// CheckSupported returns an error unless the cluster version allows mirrors.
-func CheckSupported(b request.Backend) error {
-	if !b.Version().Has(raftcore.FeatureMirror) {
-		return request.NeedsUpgrade(b, featureName, raftcore.FeatureMirror)
-	}
-	return nil
-}
-
-// CheckRepairSupported returns an error unless the cluster version has raftcore.FeatureMirrorRepair.
-func CheckRepairSupported(b request.Backend) error {
-	if !b.Version().Has(raftcore.FeatureMirrorRepair) {
-		return request.NeedsUpgrade(b, "repairing a mirror", raftcore.FeatureMirrorRepair)
-	}
-	return nil
-}
-
-// ServeAtLeader registers a call of MirrorService, checks the cluster version, and then works like
-// request.RunAtLeader.
+// ServeAtLeader registers a call of MirrorService, and then works like request.RunAtLeader.
 func ServeAtLeader[T any](
 	ctx context.Context, d *request.Deps, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serve func(context.Context, *dispatch.Hosted) (*T, error),
@@ -70,17 +42,7 @@ func ServeAtLeader[T any](
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if err := CheckBuilds(d.Backend); err != nil {
-		return nil, err
-	}
-
-	return request.RunAtLeader(ctx, d.Routes, g, onLoss, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
-			if err := CheckSupported(d.Backend); err != nil {
-				return nil, err
-			}
-			return serve(ctx, h)
-		})
+	return request.RunAtLeader(ctx, d.Routes, g, onLoss, req, serve)
 }
 
 // proposeAtLeader serves a request that consists of one metadata command and has an empty response.
@@ -104,16 +66,10 @@ func (s *Service) nowMillis() int64 {
 func (s *Service) StartMirror(
 	ctx context.Context, req *multiraftv1.StartMirrorRequest,
 ) (*multiraftv1.StartMirrorResponse, error) {
-	if len(req.GetFaults()) > 0 || req.GetResolvesFaultsUntilMs() != 0 || req.GetOnlyIfFollowing() {
-		if err := CheckRepairSupported(s.deps.Backend); err != nil {
-			return nil, err
-		}
-	}
-
 	now := s.nowMillis()
 	c := &metav1.StartMirror{
 		TopicId:               req.GetTopicId(),
-		Mirror:                NewMirror(req.GetSource(), s.deps.Backend.Version(), now),
+		Mirror:                NewMirror(req.GetSource(), now),
 		ResolvesFaultsUntilMs: req.GetResolvesFaultsUntilMs(),
 		OnlyIfFollowing:       req.GetOnlyIfFollowing(),
 	}
@@ -133,12 +89,6 @@ func (s *Service) PromoteMirrors(
 		return nil, reason.InvalidField("cuts", "the request must list at least one topic")
 	}
 
-	if req.GetReturned() {
-		if err := CheckRepairSupported(s.deps.Backend); err != nil {
-			return nil, err
-		}
-	}
-
 	c := &metav1.PromoteMirrors{Forced: req.GetForced(), Returned: req.GetReturned(), TimeMs: s.nowMillis()}
 	for _, cut := range req.GetCuts() {
 		c.Topics = append(c.Topics, &metav1.PromoteMirrors_Entry{TopicId: cut.GetTopicId(), Cut: cut.GetOffsets()})
@@ -152,12 +102,6 @@ func (s *Service) RecordMirrorFault(
 	ctx context.Context, req *multiraftv1.RecordMirrorFaultRequest,
 ) (*multiraftv1.RecordMirrorFaultResponse, error) {
 	c := &metav1.RecordMirrorFault{TopicId: req.GetTopicId(), Fault: toStoredFault(req.GetFault(), s.nowMillis())}
-	if c.GetFault().GetCause() != 0 {
-		if err := CheckRepairSupported(s.deps.Backend); err != nil {
-			return nil, err
-		}
-	}
-
 	return proposeAtLeader[multiraftv1.RecordMirrorFaultResponse](ctx, s.deps, req,
 		&metav1.Command{Command: &metav1.Command_RecordMirrorFault{RecordMirrorFault: c}})
 }

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit/brokertest"
 )
 
@@ -33,23 +31,5 @@ func TestSourceDeletesRecordsOnlyWhileTopicFollows(t *testing.T) {
 		wantDeletion("following", true)
 		f.Must(f.Mirrors.PromoteMirrors(t.Context(), promote(id)))
 		wantDeletion("promoted", false)
-	})
-}
-
-func TestRepairNeedsFinalizedUpgrade(t *testing.T) {
-	brokertest.Run(t, brokertest.Options{Version: raftcore.Version9}, func(t *testing.T, f *brokertest.Fixture) {
-		id := f.CreateTopic("orders")
-		f.Must(f.Mirrors.StartMirror(t.Context(), startMirror(id)))
-
-		restart, back := startMirror(id), promote(id)
-		restart.OnlyIfFollowing, back.Returned = true, true
-		f.Want(reason.UpgradeIncomplete)(f.Mirrors.StartMirror(t.Context(), restart))
-		f.Want(reason.UpgradeIncomplete)(f.Mirrors.PromoteMirrors(t.Context(), back))
-	})
-}
-
-func TestMirrorNeedsItsClusterVersion(t *testing.T) {
-	brokertest.Run(t, brokertest.Options{Version: raftcore.Version8}, func(t *testing.T, f *brokertest.Fixture) {
-		f.Want(reason.UpgradeIncomplete)(f.Mirrors.StartMirror(t.Context(), startMirror(f.CreateTopic("orders"))))
 	})
 }

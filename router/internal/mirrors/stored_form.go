@@ -3,20 +3,19 @@ package mirrors
 import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // NewMirror returns the metadata of a topic that starts to follow source.
-func NewMirror(source *multiraftv1.MirrorSource, version raftcore.Version, nowMillis int64) *metav1.Mirror {
+func NewMirror(source *multiraftv1.MirrorSource, nowMillis int64) *metav1.Mirror {
 	m := &metav1.Mirror{
 		SourceClusterId: source.GetClusterId(),
 		SourceTopicId:   source.GetTopicId(),
 		StartMs:         nowMillis,
 	}
 
-	if s := source.GetSelection(); s != nil && version.Has(raftcore.FeatureMirrorRepair) {
+	if s := source.GetSelection(); s != nil {
 		m.Selection = &metav1.MirrorSelection{
 			Topics: toStoredFilter(s.GetTopics()),
 			Groups: toStoredFilter(s.GetGroups()),

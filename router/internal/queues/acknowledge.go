@@ -6,7 +6,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -70,7 +69,7 @@ func (s *Service) EndLocks(group string, o share.Owner, partitions []Partition, 
 func (s *Service) Acknowledge(
 	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
 ) (*multiraftv1.AcknowledgeResponse, error) {
-	if err := s.beginCall(); err != nil {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.deps.CallTracker.EndCall()
@@ -128,8 +127,6 @@ func (s *Service) validateAcknowledge(req *multiraftv1.AcknowledgeRequest) error
 		return reason.InvalidField("delay_ms", "requires the action release or return")
 	case req.GetDelayMs() < 0 || req.GetDelayMs() > share.DelayMillisMax:
 		return reason.InvalidField("delay_ms", "must be from 0 to 365 days")
-	case !s.deps.Backend.Version().Has(raftcore.FeatureQueueControl):
-		return request.NeedsUpgrade(s.deps.Backend, "a delay", raftcore.FeatureQueueControl)
 	}
 	return nil
 }

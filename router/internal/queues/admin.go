@@ -40,18 +40,10 @@ func NewAdmin(d *request.Deps, q *Service, groups *consumergroups.ConsumerGroups
 
 func (s *Admin) meta() *metadata.State { return s.deps.Backend.Table().Meta }
 
-// beginCall registers a call and sets its timeout. It fails unless every node's build has
-// QueueService, because the call may be forwarded.
+// beginCall registers a call and sets its timeout.
 func (s *Admin) beginCall(ctx context.Context) (_ context.Context, end func(), err error) {
 	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, nil, err
-	}
-
-	if known, _ := s.meta().KnownByAll(); !known.Has(raftcore.FeatureShareGroups) {
-		if err := s.checkVersion(); err != nil {
-			s.deps.CallTracker.EndCall()
-			return nil, nil, err
-		}
 	}
 
 	ctx, cancel := request.WithDefaultTimeout(ctx)
@@ -59,17 +51,6 @@ func (s *Admin) beginCall(ctx context.Context) (_ context.Context, end func(), e
 		cancel()
 		s.deps.CallTracker.EndCall()
 	}, nil
-}
-
-func (s *Admin) checkVersion() error {
-	if !s.deps.Backend.Version().Has(raftcore.FeatureShareGroups) {
-		return request.NeedsUpgrade(s.deps.Backend, "using queues", raftcore.FeatureShareGroups)
-	}
-	return nil
-}
-
-func (s *Admin) hasQueueControl() bool {
-	return s.deps.Backend.Version().Has(raftcore.FeatureQueueControl)
 }
 
 // changeQueue runs serve on the metadata leader. It then waits until this node's copy of the queue,
@@ -89,12 +70,7 @@ func changeQueue[T any](
 	}
 
 	resp, err := request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
-			if err := s.checkVersion(); err != nil {
-				return nil, err
-			}
-			return serve(ctx, h)
-		})
+		serve)
 	if err != nil {
 		return nil, err
 	}

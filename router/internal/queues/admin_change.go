@@ -9,9 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 )
@@ -104,9 +102,6 @@ func (s *Admin) newAlterCommand(
 	if err != nil {
 		return nil, err
 	}
-	if _, isSet := a.GetSettings()[share.ConfigPaused]; isSet && !s.hasQueueControl() {
-		return nil, request.NeedsUpgrade(s.deps.Backend, "pausing a queue", raftcore.FeatureQueueControl)
-	}
 	if err := s.checkDeadLetterChange(ctx, table.Meta, a, config.DeadLetterTopic); err != nil {
 		return nil, err
 	}
@@ -118,7 +113,7 @@ func (s *Admin) newAlterCommand(
 		Settings:       a.GetSettings(),
 		RemoveSettings: distinct(a.GetRemoveSettings()),
 		Unsubscribe:    distinct(a.GetRemoveTopics()),
-		IsFromConsumer: a.isFromConsumer && s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry),
+		IsFromConsumer: a.isFromConsumer,
 	}
 	for _, name := range distinct(a.GetAddTopics()) {
 		subscription, err := s.newSubscription(table, name, config.StartMillis(s.nowMillis()))
@@ -126,27 +121,20 @@ func (s *Admin) newAlterCommand(
 			return nil, err
 		}
 
-		subscription.ConsumersOnly = a.isFromConsumer && s.hasOtherWorkers(table.Meta, a.GetGroup())
+		// A topic that a consumer adds to an existing queue must be kept from the queue's other workers.
+		subscription.ConsumersOnly = a.isFromConsumer && table.Meta.IsQueueName(a.GetGroup())
 		c.Subscribe = append(c.Subscribe, subscription)
 	}
 
-	if s.hasQueueControl() {
-		c.MarksManaged = !a.isFromConsumer && (a.isExclusive || len(c.GetSubscribe()) > 0)
-		if a.configuresDeadLetters(config.DeadLetterTopic) {
-			c.Approval = newApproval(table.Meta, c)
-		}
+	c.MarksManaged = !a.isFromConsumer && (a.isExclusive || len(c.GetSubscribe()) > 0)
+	if a.configuresDeadLetters(config.DeadLetterTopic) {
+		c.Approval = newApproval(table.Meta, c)
 	}
 
 	if a.isExclusive || len(c.GetSubscribe()) > 0 {
 		return c, s.checkNoConsumerGroup(ctx, a.GetGroup())
 	}
 	return c, nil
-}
-
-// hasOtherWorkers reports whether a topic that a consumer adds must be kept from other workers. That
-// holds for all topics except those with which the queue starts.
-func (s *Admin) hasOtherWorkers(meta *metadata.State, queue string) bool {
-	return meta.IsQueueName(queue) && s.hasQueueControl()
 }
 
 func distinct(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
@@ -167,7 +155,7 @@ func (s *Admin) newSubscription(
 		ReceiptKey:     random[8:],
 		StartMs:        startMillis,
 
-		DeadLettersUnapproved: s.hasQueueControl(),
+		DeadLettersUnapproved: true,
 	}, nil
 }
 

@@ -36,12 +36,9 @@ func (s *Admin) ListQueues(
 	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListQueuesResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
-	if err := s.checkVersion(); err != nil {
-		return nil, err
-	}
 
 	meta := s.meta()
-	resp := &multiraftv1.ListQueuesResponse{SupportsDelays: s.hasQueueControl()}
+	resp := &multiraftv1.ListQueuesResponse{SupportsDelays: true}
 	for _, g := range meta.ShareGroups() {
 		resp.Queues = append(resp.Queues, queueToAPI(meta, g))
 	}
@@ -70,10 +67,6 @@ func (s *Admin) DescribeQueue(
 }
 
 func (s *Admin) describe(ctx context.Context, name string) (*multiraftv1.DescribeQueueResponse, error) {
-	if err := s.checkVersion(); err != nil {
-		return nil, err
-	}
-
 	table := s.deps.Backend.Table()
 	g, ok := table.Meta.ShareGroup(name)
 	if !ok {

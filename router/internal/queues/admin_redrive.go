@@ -91,10 +91,6 @@ func (s *Admin) redrive(
 func (s *Admin) checkRedrive(
 	ctx context.Context, req *multiraftv1.RedriveDeadLettersRequest,
 ) (*metadata.ShareGroup, error) {
-	if err := s.checkVersion(); err != nil {
-		return nil, err
-	}
-
 	table := s.deps.Backend.Table()
 	g, ok := table.Meta.ShareGroup(req.GetGroup())
 	switch {

@@ -74,7 +74,7 @@ func (s *Admin) newResetCommand(
 
 	mayAlter := s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
 	subscription.ConsumersOnly = g.IsConsumersOnly(subscription.GetTopicId()) ||
-		req.GetConsumersOnly() && s.hasQueueControl() || !mayAlter && s.hasOtherWorkers(table.Meta, g.GetName())
+		req.GetConsumersOnly() || !mayAlter && table.Meta.IsQueueName(g.GetName())
 	if mayAlter && s.approvesDeadLetters(ctx, req, g) {
 		subscription.DeadLettersUnapproved = false
 	}
@@ -86,7 +86,7 @@ func (s *Admin) newResetCommand(
 		TimeMs:    now,
 		Subscribe: subscription,
 
-		IsFromRestore: req.GetIsFromRestore() && s.hasQueueControl(),
+		IsFromRestore: req.GetIsFromRestore(),
 	}
 	if req.GetTimeMs() == -1 {
 		c.StartMs = now

@@ -60,7 +60,7 @@ func servePartitionRequest[T any](
 	ctx context.Context, s *Service, req partitionRequest, onLoss reason.Reason,
 	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
 ) (*T, error) {
-	if err := s.beginCall(); err != nil {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.deps.CallTracker.EndCall()

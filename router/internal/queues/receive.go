@@ -34,7 +34,7 @@ const (
 // It asks one node at a time, so that it never locks more records than it returns. If none has a
 // record, it waits on all of them with peek requests, which lock nothing.
 func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*multiraftv1.ReceiveResponse, error) {
-	if err := s.beginCall(); err != nil {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, err
 	}
 	defer s.deps.CallTracker.EndCall()

@@ -146,20 +146,6 @@ func hostedPartitions(table *dispatch.Table, g *metadata.ShareGroup) (hosted []P
 	return hosted
 }
 
-// beginCall registers an RPC. If it succeeds, the caller must call CallTracker.EndCall.
-func (s *Service) beginCall() error {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
-		return err
-	}
-
-	b := s.deps.Backend
-	if !max(b.Version(), b.Table().Meta.Version()).Has(raftcore.FeatureShareGroups) {
-		s.deps.CallTracker.EndCall()
-		return request.NeedsUpgrade(b, "a queue", raftcore.FeatureShareGroups)
-	}
-	return nil
-}
-
 // checkDiskSpace fails once the disk's reserve is nearly used up, which is long after appends have
 // stopped. Acknowledgements need no check, because the locks that exist by then bound their size.
 func (s *Service) checkDiskSpace() error {

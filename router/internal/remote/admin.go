@@ -46,14 +46,6 @@ func NewAdmin(d *request.Deps, logs PartitionLogs, monitor *Monitor) *Admin {
 	}
 }
 
-// checkSupported runs before a call is forwarded, because a node of an earlier release lacks it.
-func (a *Admin) checkSupported() error {
-	if !a.deps.Backend.Version().Has(raftcore.FeatureTieredStorage) {
-		return request.NeedsUpgrade(a.deps.Backend, "tiered storage", raftcore.FeatureTieredStorage)
-	}
-	return nil
-}
-
 // checkLeaderHasStorage confirms that h leads its Raft group, and that this node has remote storage.
 func (a *Admin) checkLeaderHasStorage(ctx context.Context, h *dispatch.Hosted) error {
 	if err := a.logs.AwaitLinearizable(ctx, h); err != nil {
@@ -80,13 +72,6 @@ func (a *Admin) ClaimRemoteStorage(
 
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
-
-	if err := a.checkSupported(); err != nil {
-		return nil, err
-	}
-	if err := a.checkMoveSupported(); err != nil && req.GetMove() {
-		return nil, err
-	}
 
 	return request.RunAtLeader(ctx, a.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ClaimRemoteStorageResponse, error) {
@@ -180,13 +165,6 @@ func (a *Admin) VerifyRemoteObjects(
 	from := raftcore.Offset(req.GetFromOffset())
 	if from < 0 || from == math.MaxInt64 {
 		return nil, reason.InvalidField("from_offset", "%d is not a valid offset", from)
-	}
-	if err := a.checkSupported(); err != nil {
-		return nil, err
-	}
-
-	if err := a.checkMoveSupported(); err != nil && req.GetCopyLocation() != "" {
-		return nil, err
 	}
 
 	table := a.deps.Backend.Table()

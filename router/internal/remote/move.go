@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +16,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -80,13 +78,6 @@ func (a *Admin) isMove(req *multiraftv1.ClaimRemoteStorageRequest) bool {
 	return req.GetMove() || req.GetForce() && len(tieredTopics(a.monitor.storage.Metadata())) == 0
 }
 
-func (a *Admin) checkMoveSupported() error {
-	if !a.deps.Backend.Version().Has(raftcore.FeatureRemoteStorageMove) {
-		return request.NeedsUpgrade(a.deps.Backend, "moving the remote storage", raftcore.FeatureRemoteStorageMove)
-	}
-	return nil
-}
-
 // checkReadyToMove returns an error if a node could still add objects to the old location, or if some
 // objects cannot be checked.
 func checkReadyToMove(meta *metadata.State, location string) error {
@@ -117,7 +108,7 @@ func (a *Admin) move(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.Clai
 
 	storage := a.monitor.storage
 	meta := storage.Metadata()
-	if err := cmp.Or(a.checkMoveSupported(), checkReadyToMove(meta, storage.Location)); err != nil {
+	if err := checkReadyToMove(meta, storage.Location); err != nil {
 		return nil, err
 	}
 

@@ -154,10 +154,6 @@ func (d *Deps) Alive(n raftcore.NodeID) bool {
 // LargestBatchBytes returns the size of the largest batch that any topic can accept, or 0 if no topic
 // can raise the nodes' limits. The node is the one whose memory sets that size.
 func (cfg *Config) LargestBatchBytes() (bytes int, limitedBy raftcore.NodeID) {
-	if !cfg.Backend.Version().Has(raftcore.FeatureLargeBatches) {
-		return 0, 0
-	}
-
 	n := cfg.Backend.Table().Meta.NodeWithLeastMemory()
 	if n != nil && int(n.GetBatchBytesMax()) < cfg.LargeBatchBytesMax {
 		return max(cfg.BatchBytesMax, int(n.GetBatchBytesMax())), raftcore.NodeID(n.GetNodeId())

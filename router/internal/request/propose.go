@@ -10,6 +10,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
@@ -87,6 +88,10 @@ func (s *Proposer) AwaitResult(
 func (s *Proposer) ProposeCommand(
 	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
 ) (raftcore.Outcome, error) {
+	if err := s.recordClusterVersionBefore(ctx, h, c); err != nil {
+		return raftcore.Outcome{}, err
+	}
+
 	payload, err := proto.Marshal(c)
 	if err != nil {
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
@@ -102,6 +107,24 @@ func (s *Proposer) ProposeCommand(
 
 	audit.SetChangedNothing(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
 	return res.Outcome, nil
+}
+
+// recordClusterVersionBefore commits this node's cluster version ahead of command c, if the metadata
+// does not yet have a version at which a cluster runs. That is the case in a new cluster and after
+// an upgrade of old data, until the controller has run.
+//
+// The Raft entry of c has this node's version anyway. But the first recorded version of a new
+// cluster also chooses the first topic ID and turns rebalancing on, which must not follow a client's
+// change. Nothing of that affects a node's registration.
+func (s *Proposer) recordClusterVersionBefore(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) error {
+	isRecorded := s.backend.Table().Meta.Version() >= raftcore.OldestRunningVersion
+	if isRecorded || c.GetRaiseVersion() != nil || c.GetRegisterNode() != nil {
+		return nil
+	}
+
+	raise := metadata.NewRaiseVersionCommand(s.backend.Version(), s.cfg.ClusterID)
+	_, err := s.ProposeCommand(AsHousekeeping(ctx), h, raise)
+	return err
 }
 
 // proposeWithSlot proposes a metadata command once the client has a slot. Nodes do not wait.

@@ -15,7 +15,7 @@ var accessService = newService("AccessService", []*RPC{
 		Purpose:   "Creates a [user](authentication.md) from salted SCRAM credentials.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument, reason.UserExists),
+		Reasons:   leaderReasons(reason.InvalidArgument, reason.UserExists),
 		Audit:     auditWith(createUserActions, "user, ACL", audit.CreateUser, audit.AddACL),
 	},
 	{
@@ -23,7 +23,7 @@ var accessService = newService("AccessService", []*RPC{
 		Purpose:   "Changes a user's password, quota or groups.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Alter, "cluster", authorizeAlterUser)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument, reason.UnknownUser),
+		Reasons:   leaderReasons(reason.InvalidArgument, reason.UnknownUser),
 		Audit: auditWith(alterUserActions, "user, or cluster for the default quota",
 			audit.SetPassword, audit.SetQuota, audit.SetGroups),
 	},
@@ -32,7 +32,7 @@ var accessService = newService("AccessService", []*RPC{
 		Purpose:   "Sets or removes limits of a user, a client ID or both.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.AlterConfigs)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 		Audit:     auditWith(alterQuotaActions, "user, or cluster for the other quotas", audit.SetQuota),
 	},
 	{
@@ -40,7 +40,7 @@ var accessService = newService("AccessService", []*RPC{
 		Purpose:   "Deletes a user and the user's ACLs and quotas.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownUser),
+		Reasons:   leaderReasons(reason.UnknownUser),
 		Audit: auditAs("delete-user", "user",
 			func(_ *metadata.State, r *multiraftv1.DeleteUserRequest) audit.Action {
 				return actionOn(audit.UserTarget(r.GetName()))
@@ -58,7 +58,7 @@ var accessService = newService("AccessService", []*RPC{
 		Purpose:   "Adds and removes [ACLs](acls.md).",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 		Audit:     auditWith(changeRulesActions, "ACL", audit.AddACL, audit.RemoveACL),
 	},
 	{
@@ -81,7 +81,7 @@ var accessService = newService("AccessService", []*RPC{
 			"required](acls.md#requiring-authentication).",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.NodeUnverified, reason.NotAllowed),
+		Reasons:   leaderReasons(reason.NodeUnverified, reason.NotAllowed),
 		Audit:     auditWith(setAuthorizationActions, "cluster", audit.SetAuthorization, audit.SetAuthentication),
 	},
 })

@@ -22,8 +22,7 @@ var adminService = newService("AdminService", []*RPC{
 			toCreateTopic((*multiraftv1.CreateTopicRequest).GetName),
 		},
 		Reasons: leaderReasons(reason.QuotaExceeded,
-			reason.TopicExists, reason.NotEnoughNodes, reason.UpgradeIncomplete,
-			reason.InvalidArgument),
+			reason.TopicExists, reason.NotEnoughNodes, reason.InvalidArgument),
 		Audit: auditWith(createTopicActions, "topic", audit.CreateTopic, audit.AutoCreateTopic),
 	},
 	{
@@ -36,9 +35,8 @@ var adminService = newService("AdminService", []*RPC{
 				onCluster(acl.Alter)),
 			onTopic(acl.AlterConfigs),
 		},
-		Reasons: leaderReasons(reason.UnknownTopic, reason.NotEnoughNodes, reason.UpgradeIncomplete,
-			reason.InvalidArgument),
-		Audit: auditAs(audit.AlterTopic, "topic", alterTopicAction),
+		Reasons: leaderReasons(reason.UnknownTopic, reason.NotEnoughNodes, reason.InvalidArgument),
+		Audit:   auditAs(audit.AlterTopic, "topic", alterTopicAction),
 	},
 	{
 		Name:      "AddPartitions",
@@ -46,8 +44,7 @@ var adminService = newService("AdminService", []*RPC{
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onTopic(acl.Alter)},
 		Reasons: leaderReasons(reason.QuotaExceeded,
-			reason.UnknownTopic, reason.NotEnoughNodes, reason.UpgradeIncomplete,
-			reason.InvalidArgument),
+			reason.UnknownTopic, reason.NotEnoughNodes, reason.InvalidArgument),
 		Audit: auditAs(audit.AddPartitions, "topic",
 			func(meta *metadata.State, r *multiraftv1.AddPartitionsRequest) audit.Action {
 				return actionOn(requestedTopicTarget(meta, r)).WithDetail("partitions", r.GetPartitions()).
@@ -76,8 +73,7 @@ var adminService = newService("AdminService", []*RPC{
 				func(r *multiraftv1.UndeleteTopicRequest) bool { return r.GetNewName() != "" },
 				toCreateTopic((*multiraftv1.UndeleteTopicRequest).GetNewName)),
 		},
-		Reasons: leaderReasons(reason.UnknownTopic, reason.TopicExists, reason.UpgradeIncomplete,
-			reason.InvalidArgument),
+		Reasons: leaderReasons(reason.UnknownTopic, reason.TopicExists, reason.InvalidArgument),
 		Audit: auditAs("undelete-topic", "topic",
 			func(meta *metadata.State, r *multiraftv1.UndeleteTopicRequest) audit.Action {
 				if r.GetNewName() != "" {
@@ -103,7 +99,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Sets how long deleted topics can be restored.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onCluster(acl.AlterConfigs)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 		Audit: auditAs("set-undelete-period", "cluster",
 			func(_ *metadata.State, r *multiraftv1.KeepDeletedTopicsRequest) audit.Action {
 				return actionOn(audit.ClusterTarget).WithDetail("keep_ms", r.GetKeepMs())
@@ -121,7 +117,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Sets or resets cluster-wide defaults.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onCluster(acl.AlterConfigs)},
-		Reasons:   leaderReasons(reason.NotEnoughNodes, reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.NotEnoughNodes, reason.InvalidArgument),
 		Audit: auditAs(audit.AlterConfigs, "cluster",
 			func(_ *metadata.State, r *multiraftv1.AlterClusterDefaultsRequest) audit.Action {
 				return withSettings(actionOn(audit.ClusterTarget), r.GetChanges())
@@ -144,7 +140,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Allows the auto-creation of one blocked topic name, or of all names.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 		Audit: auditAs("unblock-auto-create", "topic or cluster",
 			func(_ *metadata.State, r *multiraftv1.UnblockAutoCreateRequest) audit.Action {
 				if r.GetAll() {
@@ -159,7 +155,7 @@ var adminService = newService("AdminService", []*RPC{
 			"Kafka client's request to create that topic because of its settings.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onCluster(acl.ClusterAction)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 		Audit:     auditWith(blockAutoCreateActions, "topic", audit.BlockAutoCreate),
 	},
 	{
@@ -230,8 +226,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Demotes a node, which moves all leaderships off it, or ends the demotion.",
 		HandledBy: "NodeAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons: leaderReasons(reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved,
-			reason.UpgradeIncomplete),
+		Reasons:   leaderReasons(reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved),
 		Audit: auditAs("demote-node", "node",
 			func(_ *metadata.State, r *multiraftv1.DemoteNodeRequest) audit.Action {
 				return actionOn(audit.NodeTarget(r.GetNodeId())).WithFlag("cancel", r.GetCancel())
@@ -299,14 +294,14 @@ var adminService = newService("AdminService", []*RPC{
 			"partitions.",
 		HandledBy: "PlacementAdmin",
 		Requires:  []Permission{describeAll},
-		Reasons:   nodeReasons(reason.UpgradeIncomplete),
+		Reasons:   nodeReasons(),
 	},
 	{
 		Name:      "SetRebalancing",
 		Purpose:   "Turns automatic moves on or off.",
 		HandledBy: "PlacementAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete),
+		Reasons:   leaderReasons(),
 		Audit: auditAs("set-rebalancing", "cluster",
 			func(_ *metadata.State, r *multiraftv1.SetRebalancingRequest) audit.Action {
 				action := actionOn(audit.ClusterTarget).WithDetail("enabled", r.GetEnabled())
@@ -321,7 +316,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Pauses or resumes the copying of old records into [sealed files](storage.md#sealed-files).",
 		HandledBy: "NodeAdmin",
 		Requires:  []Permission{onCluster(acl.AlterConfigs)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete),
+		Reasons:   leaderReasons(),
 		Audit: auditAs("set-sealing", "cluster",
 			func(_ *metadata.State, r *multiraftv1.SetSealingRequest) audit.Action {
 				return actionOn(audit.ClusterTarget).WithDetail("paused", r.GetPaused())
@@ -332,7 +327,7 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Allows automatic moves of partitions that were moved manually.",
 		HandledBy: "PlacementAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.UnknownPartition),
+		Reasons:   leaderReasons(reason.UnknownTopic, reason.UnknownPartition),
 		Audit: auditAs("unpin-partitions", "partition or topic",
 			func(_ *metadata.State, r *multiraftv1.UnpinPartitionsRequest) audit.Action {
 				if r.Partition == nil {
@@ -348,7 +343,7 @@ var adminService = newService("AdminService", []*RPC{
 		HandledBy: "RemoteAdmin",
 		Requires:  []Permission{onTopicName(acl.Read)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
-			reason.InvalidArgument, reason.UnknownTopic, reason.UnknownPartition, reason.UpgradeIncomplete),
+			reason.InvalidArgument, reason.UnknownTopic, reason.UnknownPartition),
 	},
 	{
 		Name: "FindRemoteObject",
@@ -365,7 +360,7 @@ var adminService = newService("AdminService", []*RPC{
 		HandledBy: "RemoteAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
-			reason.InvalidArgument, reason.UpgradeIncomplete),
+			reason.InvalidArgument),
 		Audit: auditAs("claim-remote-storage", "cluster",
 			func(*metadata.State, *multiraftv1.ClaimRemoteStorageRequest) audit.Action {
 				return actionOn(audit.ClusterTarget)
@@ -396,7 +391,7 @@ var adminService = newService("AdminService", []*RPC{
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onTopicID(acl.Delete)},
 		Reasons: leaderReasons(reason.InvalidArgument, reason.UnknownTopic, reason.UnknownPartition,
-			reason.OffsetOutOfRange, reason.TopicReadOnly, reason.UpgradeIncomplete),
+			reason.OffsetOutOfRange, reason.TopicReadOnly),
 		Audit: auditAs(audit.DeleteRecords, "partition",
 			func(meta *metadata.State, r *multiraftv1.DeleteRecordsRequest) audit.Action {
 				return actionOn(audit.PartitionTarget(audit.TopicTargetByID(meta, r.GetTopicId()), r.GetPartition())).

@@ -39,7 +39,7 @@ var logService = newService("LogService", []*RPC{
 		Reasons: leaderReasons(reason.QuotaExceeded, reason.DiskFull, reason.SequenceGap, reason.UnknownProducer,
 			reason.ProducerFenced, reason.UnknownTransactionalID, reason.InvalidTransactionState,
 			reason.OffsetInUse, reason.RecordTooLarge, reason.BatchTooLarge, reason.InvalidBatch,
-			reason.InvalidTimestamp, reason.CorruptBatch, reason.UpgradeIncomplete, reason.UnknownTopic,
+			reason.InvalidTimestamp, reason.CorruptBatch, reason.UnknownTopic,
 			reason.UnknownPartition, reason.TopicReadOnly, reason.InvalidArgument),
 	},
 	{

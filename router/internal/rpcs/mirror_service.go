@@ -18,15 +18,14 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Lists the [mirrored topics](mirror.md), with their lag, errors and consumer groups.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{describeAll},
-		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
-			reason.UpgradeIncomplete),
+		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded),
 	},
 	{
 		Name:      "StartMirror",
 		Purpose:   "Makes an existing topic a mirror of a topic in a source cluster.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
 		Audit: auditAs("start-mirror", "topic",
 			func(meta *metadata.State, r *multiraftv1.StartMirrorRequest) audit.Action {
 				return actionOn(audit.TopicTargetByID(meta, r.GetTopicId())).
@@ -38,7 +37,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Makes mirrored topics writable.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
 		Audit:     auditWith(promoteMirrorsActions, "topic", promoteMirrorOperation),
 	},
 	{
@@ -46,7 +45,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Records that a partition has missed records of its source, or has diverged from it.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
 		Audit: auditAs("record-mirror-fault", "partition",
 			func(meta *metadata.State, r *multiraftv1.RecordMirrorFaultRequest) audit.Action {
 				f := r.GetFault()
@@ -61,7 +60,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Deletes from a mirrored topic the records that its source has deleted.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onTopicID(acl.Delete)},
-		Reasons: leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.UnknownPartition,
+		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition,
 			reason.OffsetOutOfRange, reason.InvalidArgument),
 		Audit: auditAs(audit.DeleteRecords, "partition",
 			func(meta *metadata.State, r *multiraftv1.AdvanceLogStartRequest) audit.Action {
@@ -75,7 +74,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 			"committed its own offsets in this cluster since the mirror started.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
-		Reasons: leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.UnknownPartition,
+		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition,
 			reason.QueueExists, reason.InvalidArgument),
 	},
 	{
@@ -83,8 +82,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Sends the lag and errors of a copier (`mrctl mirror run`) to the cluster.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{toReportMirrors},
-		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.UpgradeIncomplete,
-			reason.InvalidArgument),
+		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.InvalidArgument),
 	},
 })
 

@@ -75,7 +75,7 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Lists the queues, including the share groups of Kafka clients.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{anyCaller},
-		Reasons:   nodeReasons(reason.UpgradeIncomplete),
+		Reasons:   nodeReasons(),
 		filterResponse: adaptResponseFilter(func(a *Authorizer, r *multiraftv1.ListQueuesResponse) {
 			r.Queues = slices.DeleteFunc(r.GetQueues(), func(q *multiraftv1.Queue) bool {
 				return !a.canDescribe(acl.Group, q.GetGroup())
@@ -90,8 +90,7 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Returns a queue's settings, and its waiting, locked, delayed and dead records by partition.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Describe)},
-		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.UpgradeIncomplete,
-			reason.UnknownQueue),
+		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.UnknownQueue),
 		filterResponse: adaptResponseFilter(func(a *Authorizer, r *multiraftv1.DescribeQueueResponse) {
 			removeHiddenQueueTopics(a, r.GetQueue())
 			r.Partitions = slices.DeleteFunc(r.GetPartitions(), func(p *multiraftv1.QueuePartition) bool {
@@ -106,7 +105,7 @@ var queueService = newService("QueueService", []*RPC{
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Describe), onTopicID(acl.Describe)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
-			reason.UpgradeIncomplete, reason.UnknownQueue, reason.UnknownTopic, reason.UnknownPartition),
+			reason.UnknownQueue, reason.UnknownTopic, reason.UnknownPartition),
 	},
 	{
 		Name:      "RestoreQueuePartition",
@@ -139,7 +138,7 @@ var queueService = newService("QueueService", []*RPC{
 			onConsumerGroup(acl.AlterConfigs),
 			checkedByBroker(Permission{ACLs: []string{"read topic:dead", "write topic:orders"}}),
 		},
-		Reasons: nodeReasons(reason.NoLeader, reason.UpgradeIncomplete, reason.UnknownQueue, reason.UnknownTopic,
+		Reasons: nodeReasons(reason.NoLeader, reason.UnknownQueue, reason.UnknownTopic,
 			reason.DiskFull, reason.InvalidArgument),
 		Audit: auditAs("redrive-dead-letters", "queue",
 			func(_ *metadata.State, r *multiraftv1.RedriveDeadLettersRequest) audit.Action {
@@ -151,7 +150,7 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Locks available records of a queue for the caller, and returns them with receipts.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
-		Reasons: nodeReasons(reason.NoLeader, reason.UpgradeIncomplete, reason.UnknownQueue,
+		Reasons: nodeReasons(reason.NoLeader, reason.UnknownQueue,
 			reason.QuotaExceeded, reason.InvalidArgument),
 	},
 	{
@@ -165,7 +164,7 @@ var queueService = newService("QueueService", []*RPC{
 })
 
 func queueReasons(more ...reason.Reason) []reason.Reason {
-	return append(leaderReasons(reason.UpgradeIncomplete), more...)
+	return leaderReasons(more...)
 }
 
 func queuePartitionReasons(more ...reason.Reason) []reason.Reason {

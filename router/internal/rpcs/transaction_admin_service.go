@@ -18,14 +18,14 @@ var transactionAdminService = newService("TransactionAdminService", []*RPC{
 			"transactional IDs.",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{anyCaller},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.InvalidArgument),
 	},
 	{
 		Name:      "DescribeTransaction",
 		Purpose:   "Returns the state of a transactional ID and the partitions of its transaction.",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{onTransactionalID(acl.Describe)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument, reason.UnknownTransactionalID),
+		Reasons:   leaderReasons(reason.InvalidArgument, reason.UnknownTransactionalID),
 	},
 	{
 		Name: "AbortTransaction",
@@ -33,7 +33,7 @@ var transactionAdminService = newService("TransactionAdminService", []*RPC{
 			"`DescribeTransaction`, so that a retry cannot abort a later transaction.",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
-		Reasons: leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument, reason.UnknownTransactionalID,
+		Reasons: leaderReasons(reason.InvalidArgument, reason.UnknownTransactionalID,
 			reason.InvalidTransactionState),
 		Audit: auditAs(audit.AbortTransaction, "transactional ID",
 			func(_ *metadata.State, r *multiraftv1.AbortTransactionRequest) audit.Action {

@@ -12,7 +12,7 @@ var transactionService = newService("TransactionService", []*RPC{
 		Purpose:   "Registers a producer with a transactional ID, and fences the previous producer.",
 		HandledBy: "TransactionalProducers",
 		Requires:  []Permission{onTransactionalID(acl.Write)},
-		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.ProducerFenced, reason.InvalidArgument),
+		Reasons:   leaderReasons(reason.ProducerFenced, reason.InvalidArgument),
 	},
 	{
 		Name:      "CommitTransactionOffsets",
@@ -23,7 +23,7 @@ var transactionService = newService("TransactionService", []*RPC{
 			within((*multiraftv1.CommitTransactionOffsetsRequest).GetCommit, onConsumerGroup(acl.Read)),
 			within((*multiraftv1.CommitTransactionOffsetsRequest).GetCommit, onEachCommittedTopic(acl.Read)),
 		},
-		Reasons: leaderReasons(reason.UpgradeIncomplete, reason.ProducerFenced, reason.UnknownTransactionalID,
+		Reasons: leaderReasons(reason.ProducerFenced, reason.UnknownTransactionalID,
 			reason.ConsumerReplaced, reason.UnknownTopic, reason.UnknownPartition, reason.InvalidBatch,
 			reason.InvalidArgument),
 	},
@@ -32,8 +32,7 @@ var transactionService = newService("TransactionService", []*RPC{
 		Purpose:   "Commits or aborts the transaction.",
 		HandledBy: "TransactionalProducers",
 		Requires:  []Permission{onTransactionalID(acl.Write)},
-		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.OutcomeUnknown, reason.UpgradeIncomplete,
-			reason.ProducerFenced, reason.UnknownTransactionalID, reason.InvalidTransactionState,
+		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.OutcomeUnknown, reason.ProducerFenced, reason.UnknownTransactionalID, reason.InvalidTransactionState,
 			reason.InvalidArgument),
 	},
 })

@@ -28,10 +28,6 @@ import (
 func (s *LocalTransactions) List(
 	ctx context.Context, filter func(transaction.Summary) bool,
 ) (all []transaction.Summary, err error) {
-	if !s.Enabled() {
-		return nil, nil
-	}
-
 	table := s.deps.Backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
 		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -66,10 +62,6 @@ func listCoordinatorTransactions(
 // Describe is like TransactionAdmin.DescribeTransaction, but fails unless this node leads the
 // coordinator. The error for an unknown ID is transaction.ErrUnknownID.
 func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraftv1.DescribeTransactionResponse, error) {
-	if !s.Enabled() {
-		return nil, transaction.ErrUnknownID
-	}
-
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
 		_, err = s.deps.Routes.FindLeader(s.deps.Backend.Table(), g, request.Origin{NoForward: true})
@@ -164,10 +156,6 @@ const listedTransactionsMax = 2000
 func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func(), error) {
 	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, nil, err
-	}
-	if !s.deps.Backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
-		s.deps.CallTracker.EndCall()
-		return nil, nil, request.NeedsUpgrade(s.deps.Backend, "managing transactions", raftcore.FeatureTransactions)
 	}
 
 	ctx, cancel := request.WithDefaultTimeout(ctx)

@@ -26,11 +26,6 @@ func NewLocal(d *request.Deps, producerIDs *ProducerIDAllocator) *LocalTransacti
 	return &LocalTransactions{deps: d, producerIDs: producerIDs}
 }
 
-// Enabled reports whether the cluster version allows transactions.
-func (s *LocalTransactions) Enabled() bool {
-	return s.deps.Backend.Table().Meta.Version().Has(raftcore.FeatureTransactions)
-}
-
 // CoordinatorGroup returns the Raft group that coordinates a transactional ID or a consumer group.
 func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error) {
 	meta := s.deps.Backend.Table().Meta

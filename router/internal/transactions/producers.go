@@ -9,7 +9,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -147,7 +146,7 @@ func runTransactionalRequest[T any](
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if err := CheckTransactionalID(s.deps.Backend, req.GetTransactionalId()); err != nil {
+	if err := CheckTransactionalID(req.GetTransactionalId()); err != nil {
 		return nil, err
 	}
 
@@ -185,11 +184,8 @@ func producerToAPI(p transaction.Producer) *multiraftv1.ProducerEpoch {
 	return &multiraftv1.ProducerEpoch{ProducerId: p.ID, Epoch: int32(p.Epoch)}
 }
 
-// CheckTransactionalID returns an error unless the cluster supports transactions and id is valid.
-func CheckTransactionalID(backend request.Backend, id string) error {
-	if !backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
-		return request.NeedsUpgrade(backend, "a transaction", raftcore.FeatureTransactions)
-	}
+// CheckTransactionalID returns an error unless id is valid.
+func CheckTransactionalID(id string) error {
 	if !transaction.IsValidID(id) {
 		return reason.InvalidField("transactional_id", "%v", transaction.ErrInvalidID)
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -23,7 +22,6 @@ func topicProperties(config *metav1.TopicConfig, replicas uint32) settings.Topic
 		Config:            config,
 		ReplicationFactor: int(replicas),
 		RecordBytesMax:    unknownRecordBytesMax,
-		ClusterVersion:    raftcore.LatestSupportedVersion,
 	}
 }
 

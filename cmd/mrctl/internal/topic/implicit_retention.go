@@ -14,7 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -52,7 +51,7 @@ func (r *implicitRetentionCheck) confirm(o *cli.Options, cmd *cobra.Command) err
 
 	// The cluster reports an invalid change, and checks what depends on its version and size.
 	topic := settings.TopicProperties{
-		Config: r.before, ReplicationFactor: math.MaxInt32, ClusterVersion: raftcore.LatestSupportedVersion,
+		Config: r.before, ReplicationFactor: math.MaxInt32,
 	}
 	if after, err := settings.Predict(topic, r.change.Settings, r.change.ResetSettings); err == nil {
 		r.warn(o.Stderr, after)

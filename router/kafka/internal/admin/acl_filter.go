@@ -1,14 +1,12 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -93,7 +91,7 @@ var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
 }
 
 // aclFromCreateRequest validates one entry of a CreateAcls request and converts it to an ACL.
-func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftcore.Version) (acl.Rule, error) {
+func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
 	r := acl.Rule{
 		Principal: w.Principal,
 		Host:      w.Host,
@@ -120,7 +118,7 @@ func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftc
 	}
 
 	r, err := metadata.NormalizeNewRule(r)
-	if err = cmp.Or(err, metadata.CheckPrincipalSupported(r.Principal, clusterVersion)); err != nil {
+	if err != nil {
 		return r, invalidACLError("%v", err)
 	}
 	return r, nil

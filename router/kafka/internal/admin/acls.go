@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
-	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // SecurityHandler describes and alters ACLs, SCRAM credentials and quotas.
@@ -89,13 +88,11 @@ func (h *SecurityHandler) CreateACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	denied := h.authorizer.AuthorizeCluster(ctx, req)
 	var rules []acl.Rule
 
-	isNewType := make([]bool, len(req.Creations))
 	for i, wanted := range req.Creations {
-		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
+		rule, err := aclFromCreateRequest(wanted)
 		errs[i] = err
 		if err == nil {
 			rules = append(rules, rule)
-			isNewType[i] = hasHostRangeOrTxnID(rule)
 		}
 	}
 
@@ -104,22 +101,8 @@ func (h *SecurityHandler) CreateACLs(ctx context.Context, req *kmsg.CreateACLsRe
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
 
-	// Some ACLs need a newer cluster version, and only the metadata leader knows the version for
-	// certain. If the leader rejects the change for that reason, retry without those ACLs, so that
-	// the other ACLs are still created.
-	newTypeErr := err
-
-	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
-		rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID)
-		if len(rules) > 0 {
-			err = h.broker.ChangeRules(ctx, rules, nil)
-		}
-	}
-
-	for i, own := range errs {
-		if isNewType[i] {
-			own = newTypeErr
-		} else if own == nil || denied != nil {
+	for _, own := range errs {
+		if own == nil || denied != nil {
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
@@ -128,12 +111,6 @@ func (h *SecurityHandler) CreateACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	}
 
 	return resp
-}
-
-// hasHostRangeOrTxnID reports whether an ACL uses a feature that was added in cluster version 8: a
-// range of hosts, or a transactional ID as the resource.
-func hasHostRangeOrTxnID(r acl.Rule) bool {
-	return r.HostRange.IsSet() || r.Kind == acl.TransactionalID
 }
 
 // DeleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.

@@ -143,7 +143,7 @@ func logCreateACLs(a *handler.AuditedRequest, req *kmsg.CreateACLsRequest, resp 
 		if got.ErrorCode != 0 { // log only failures; the broker package logs each created ACL
 			// The rule is needed only to name the ACL in the log. Ignore its validation error,
 			// which got.ErrorCode already reports.
-			rule, _ := aclFromCreateRequest(req.Creations[i], a.Meta.Version())
+			rule, _ := aclFromCreateRequest(req.Creations[i])
 			a.Log(audit.NewAction(audit.AddACL, audit.ACLTarget(rule)), got.ErrorCode, got.ErrorMessage)
 		}
 	}

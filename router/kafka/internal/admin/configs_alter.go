@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -23,7 +22,7 @@ func applySettings(t settings.TopicProperties, changes []*metav1.TopicSetting) (
 	if err != nil {
 		return t, invalidConfigError("%v", err)
 	}
-	config.Compacting = metadata.CleanupPolicyOf(config).Compact && t.ClusterVersion.Has(raftcore.FeatureCompaction)
+	config.Compacting = metadata.CleanupPolicyOf(config).Compact
 	t.Config = config
 	return t, nil
 }
@@ -197,7 +196,7 @@ func (h *ConfigHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	}
 
 	err = h.broker.AlterTopic(ctx, t, changes)
-	if r := reason.FromError(err); r == reason.InvalidArgument || r == reason.UpgradeIncomplete {
+	if reason.FromError(err) == reason.InvalidArgument {
 		return invalidConfigError("%v", err)
 	}
 	return mapAdminError(err)

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -60,20 +59,13 @@ func (h *ConfigHandler) alterBrokerConfigs(ctx context.Context, u configUpdate) 
 	}
 
 	changes, err := u.defaultChanges()
-	if err != nil {
+	if err != nil || len(changes) == 0 {
 		return err
-	}
-
-	// Before the cluster supports defaults, none is set, so there is nothing to reset.
-	isSupported := h.broker.Table().Meta.Version().Has(raftcore.FeatureClusterDefaults)
-	setsValue := slices.ContainsFunc(changes, func(c *metav1.TopicSetting) bool { return c.Value != nil })
-	if len(changes) == 0 || !isSupported && !setsValue {
-		return nil
 	}
 
 	err = h.broker.AlterClusterDefaults(ctx, changes, u.validateOnly)
 	switch reason.FromError(err) {
-	case reason.InvalidArgument, reason.UpgradeIncomplete, reason.NotEnoughNodes:
+	case reason.InvalidArgument, reason.NotEnoughNodes:
 		return invalidConfigError("%v", err)
 	}
 	return mapAdminError(err)

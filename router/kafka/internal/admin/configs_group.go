@@ -71,7 +71,7 @@ func (h *ConfigHandler) alterGroupConfigs(ctx context.Context, u configUpdate) e
 	switch reason.FromError(err) {
 	case reason.UnknownQueue:
 		return nil // the request only removes configs, and the group has none
-	case reason.InvalidArgument, reason.UpgradeIncomplete:
+	case reason.InvalidArgument:
 		return invalidConfigError("%v", err)
 	case reason.NotAllowed: // the caller has already passed the check on the group
 		return handler.NewError(kerr.TopicAuthorizationFailed.Code, err.Error())

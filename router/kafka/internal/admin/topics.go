@@ -286,7 +286,7 @@ func mapCreateTopicError(err error) error {
 		return handler.NewError(kerr.InvalidReplicationFactor.Code, err.Error())
 	// The metadata leader validates the settings again, and may reject settings that this node
 	// accepted.
-	case failure.InvalidFieldName == "settings", failure.Reason == reason.UpgradeIncomplete:
+	case failure.InvalidFieldName == "settings":
 		return invalidConfigError("%v", err)
 	case failure.Reason == reason.InvalidArgument:
 		return handler.NewError(kerr.PolicyViolation.Code, err.Error())

@@ -31,8 +31,7 @@ func (h *TopicHandler) AutoCreateAndAudit(ctx context.Context, name string) (*me
 // bans, called blocks, are stored in the cluster metadata.
 //
 // A client must receive INVALID_CONFIG only after the block is stored. If storing fails, each
-// INVALID_CONFIG in errs is therefore replaced with a retriable error. If the cluster version does
-// not support blocks, errs stays unchanged.
+// INVALID_CONFIG in errs is therefore replaced with a retriable error.
 func (h *TopicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []requestedTopic, errs []error) {
 	var blocks []*metav1.AutoCreateBlock
 	for i, err := range errs {
@@ -61,9 +60,6 @@ func (h *TopicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []r
 			h.logger.Warn("blocked auto-creation of all topics, because the list of blocked names is full; " +
 				"see mrctl cluster health")
 		}
-	case reason.FromError(blockErr) == reason.UpgradeIncomplete:
-		h.logger.Warn("cannot block auto-creation of topics whose settings were rejected",
-			"first_topic", blocks[0].GetName(), "why", blockErr)
 	default:
 		code, _ := handler.CodeWithMessage(mapAdminError(blockErr))
 		for i, err := range errs {

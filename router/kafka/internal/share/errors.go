@@ -66,8 +66,7 @@ func requestError(err error) (code int16, message *string) {
 	case reason.QueueExists:
 		// Kafka returns GROUP_ID_NOT_FOUND, which franz-go retries silently and without a backoff.
 		return kerr.InconsistentGroupProtocol.Code, message
-	case reason.InvalidArgument, reason.UpgradeIncomplete:
-		// After UNSUPPORTED_VERSION, the Java client would replace the message with its own.
+	case reason.InvalidArgument:
 		return kerr.InvalidRequest.Code, message
 	case reason.NotAllowed:
 		return kerr.GroupAuthorizationFailed.Code, message

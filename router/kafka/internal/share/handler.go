@@ -7,11 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
@@ -38,13 +36,10 @@ func NewHandler(
 	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup, members: members, sessions: sessions}
 }
 
-// admit checks the permission on the group, the cluster version and the IDs of a request.
+// admit checks the permission on the group and the IDs of a request.
 func (h *Handler) admit(ctx context.Context, req kmsg.Request, group, member string) error {
 	if err := h.authorizer.AuthorizeGroup(ctx, req, group); err != nil {
 		return err
-	}
-	if !h.broker.Table().Meta.Version().Has(raftcore.FeatureShareGroups) {
-		return request.NeedsUpgrade(h.broker, "a share group", raftcore.FeatureShareGroups)
 	}
 	if !isValidID(group) || !isValidID(member) {
 		return errInvalidID

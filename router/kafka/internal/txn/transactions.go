@@ -48,9 +48,6 @@ func (h *Handler) InitProducerID(
 		resp.ErrorCode = transactionErrorCode(req, err)
 	case (p.ID == -1) != (p.Epoch == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code
-	case !h.broker.Transactions().Enabled():
-		// The cluster version does not allow transactions. Return a code that clients do not retry.
-		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 	default:
 		p, err = h.broker.Transactions().Init(ctx, transaction.InitRequest{
 			ID:            *req.TransactionalID,
