@@ -95,11 +95,11 @@ func TestRegistryAllowsOnlyInheritedFaults(t *testing.T) {
 	})
 }
 
-func TestRegistryImportsFromEarlierMrctl(t *testing.T) {
+func TestRegistryImportsProtobufNumbering(t *testing.T) {
 	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
 		c := f.through(1)
 		c.run(`PUT /mode {"mode":"IMPORT"} => 200 IMPORT`,
-			`POST /subjects/a/versions {$file,"id":1,"version":1,"ruleSet":null} => 200 {"id":1}`,
+			`POST /subjects/a/versions {$file,"id":1,"version":1,"countsMapEntries":true} => 200 {"id":1}`,
 			`POST /subjects/b/versions {$file,"id":2,"version":1} => 200 {"id":2}`,
 			`POST /subjects/c/versions {$java,"id":3,"version":1} => 200 {"id":3}`,
 			`GET /subjects/c/versions/1 => 200 {"id":3,"schema":"syntax = 'proto3'; message M { repeated .M.XEntry`,

@@ -33,12 +33,6 @@ type Writer struct {
 	// MayHavePredecessor is true if IDs may have been assigned before this topic was created.
 	MayHavePredecessor bool
 	NowMillis          int64
-	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries
-	// and drop reservations.
-	HasEarlierReleases bool
-	// Reserved is the latest reservation that this request has committed, if any. It stands in for the
-	// stored one, which every change by an earlier release drops.
-	Reserved Change
 }
 
 func (w Writer) clockSeconds() int32 {

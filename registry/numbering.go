@@ -54,22 +54,6 @@ func (c *candidate) respell(r Request) error {
 	return nil
 }
 
-// numberForEarlierReleases keeps the nodes of a mixed cluster from numbering one ID in two ways.
-func (c *candidate) numberForEarlierReleases(w Writer) error {
-	if !w.HasEarlierReleases || c.parsed == nil || schema.NumberingOf(c.parsed).IsUniform() {
-		return nil
-	}
-
-	c.CountsMapEntries = true
-	c.setText(c.Text)
-	if err := c.parse(); err != nil {
-		return err
-	}
-
-	c.earlierHash = c.hashWith(schema.NumberingOf(c.parsed).EarlierNormalForm)
-	return nil
-}
-
 func isAlike(a, b schema.Numbering) bool {
 	return a.Serialized == b.Serialized && a.Declared == b.Declared && a.Compiled == b.Compiled
 }

@@ -140,7 +140,7 @@ type Version struct {
 	otherFields Fields // such as metadata and ruleSet
 	textHash    string
 	normalHash  string // empty if another registry wrote the record, or with an earlier normal form
-	earlierHash string // normalHashHeader of a Protobuf schema, which earlier releases need
+	earlierHash string // the normalHashHeader that an earlier release stored with a Protobuf schema
 	guid        string
 	derivedGUID string // differs from guid if another registry has assigned that
 	// parsedHash remembers the missing normalHash once a search has parsed the schema.
@@ -220,7 +220,6 @@ type Change struct {
 	importedID int
 
 	reservation           *reservation
-	origin                Origin // of the reservation
 	requiredHighWatermark int64
 }
 

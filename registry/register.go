@@ -83,7 +83,7 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	err = s.checkCapacity(change)
 	if needed != nil {
 		change.records = nil
-		change.reservation, change.origin = needed, w.Origin
+		change.reservation = needed
 	}
 	return &c.Version, change, err
 }
@@ -246,7 +246,7 @@ func (c *candidate) prepareNew(w Writer) (*reservation, error) {
 			c.Subject, c.state.Level(c.Subject), strings.Join(reasons, ". "))
 	}
 
-	if err := cmp.Or(c.repair(), c.numberForEarlierReleases(w)); err != nil {
+	if err := c.repair(); err != nil {
 		return nil, err
 	}
 

@@ -44,7 +44,7 @@ type reservationState struct {
 }
 
 // IsReservation reports whether c only reserves an ID. The request is then not finished: the caller
-// must append c, and then decide again, with c as [Writer.Reserved].
+// must append c, and then decide again.
 func (c Change) IsReservation() bool { return c.reservation != nil }
 
 // RequiredHighWatermark returns the offset that all replicas of the topic must have reached before c
@@ -55,16 +55,7 @@ func (s *State) reservations(w Writer) reservationState {
 	if s.marker.Origin != w.Origin {
 		return reservationState{}
 	}
-
-	current := s.marker.reservationState
-	if own := w.Reserved; w.HasEarlierReleases && own.IsReservation() && own.origin == w.Origin {
-		id := own.reservation.ID
-		isListed := slices.ContainsFunc(current.Reservations, func(r reservation) bool { return r.ID == id })
-		if !isListed && !current.Canceled.contains(id) && first(s.WithID(int(id))) == nil {
-			current.Reservations = append(slices.Clip(current.Reservations), *own.reservation)
-		}
-	}
-	return current
+	return s.marker.reservationState
 }
 
 // reservationsAfter returns the state of the reservations once c is stored.

@@ -154,37 +154,6 @@ func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
 	}
 }
 
-func TestRequestKeepsReservationThatEarlierReleaseDrops(t *testing.T) {
-	for name, test := range map[string]struct {
-		meanwhile func(*fixture)
-		wantKept  bool
-	}{
-		"registration": {func(f *fixture) { f.register("other", "b") }, true},
-		"import": {func(f *fixture) {
-			f.commit(f.SetMode("other", Fields{modeField: encodeJSON(modeImport)}, false))
-			f.finish("other", Request{Text: "b", ID: 1})
-		}, false},
-		"recovery": {func(f *fixture) {
-			f.writer.Origin.Recovery++
-			f.register("other", "b")
-		}, false},
-	} {
-		f := newFixture(t)
-		f.writer.HasEarlierReleases = true
-		v, reserved, err := f.Register("s", Request{Text: "a"}, f.writer, f.parse)
-		f.commit(v, reserved, err)
-
-		marker := idMarker{LastID: 1, Origin: f.writer.Origin}
-		f.storeRecord(recordKey{Type: noopKey}.encode(), string(encodeJSON(marker)))
-		test.meanwhile(f)
-
-		f.writer.Reserved = reserved
-		if id := f.register("s", "a").ID; (id == v.ID) != test.wantKept {
-			t.Errorf("after a %s: ID = %d, reserved ID = %d, want equal = %t", name, id, v.ID, test.wantKept)
-		}
-	}
-}
-
 // The race detector checks that a writer may go on while the reader replays the reservation.
 func TestAfterReservationEqualsReplay(t *testing.T) {
 	f := newFixture(t)

@@ -327,10 +327,6 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 	if !slices.Contains(aclPermissions, field("permission")) {
 		return nil, usageError("cannot add the ACL: the permission must be allow or deny")
 	}
-	// Only the form of earlier releases has the field "pattern".
-	if !slices.Contains([]string{"", "literal", "prefix"}, field("pattern")) {
-		return nil, usageError(`cannot add the ACL: the field "pattern" must be literal or prefix`)
-	}
 
 	principal, err := aclspec.ParsePrincipal(field("principal"))
 	if err != nil {
@@ -354,7 +350,6 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 	}
 
 	rule.Name, rule.Prefixed = aclspec.ParsePattern(pattern)
-	rule.Prefixed = rule.GetPrefixed() || field("pattern") == "prefix"
 	if err := aclspec.CheckLineEnding(rule); err != nil {
 		return nil, usageError(err.Error())
 	}

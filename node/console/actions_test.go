@@ -195,10 +195,10 @@ func checkUsersAndACLs(r *consoleFixture) {
 		"/set-password?name=eve", formValues("password", "b", "password_again", "b"))
 
 	rule := formValues("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource",
-		"a", "pattern", "prefix")
+		"a*")
 	r.assertPageContains(400, "allow or deny", "/add-acl", rule)
 	r.assertPageContains(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow",
-		"operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
+		"operation", "all", "kind", "cluster", "resource", "a"))
 	rule.Set("permission", "deny")
 
 	remove := findAll(`href="(/remove-acl.*?)"`, r.assertPageContains(200, "was added", "/add-acl", rule))[0]
@@ -279,11 +279,11 @@ func checkPaging(r *consoleFixture) {
 // checkCompactedTopic creates a compacted topic, and browses its records once their offsets have
 // gaps.
 func checkCompactedTopic(r *consoleFixture) {
-	create := func(days string) url.Values {
+	create := func(retention string) url.Values {
 		return formValues("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup",
-			"compact", "days", days)
+			"compact", "retention", retention)
 	}
-	r.assertPageContains(400, "ignores the retention", "/create", create("7"))
+	r.assertPageContains(400, "ignores the retention", "/create", create("7d"))
 	r.assertPageContains(200, "latest record per key", "/create", create(""))
 	var records []client.Record
 	for _, key := range "abbaca" {
@@ -294,7 +294,7 @@ func checkCompactedTopic(r *consoleFixture) {
 	must(r, err)
 	r.assertPageContains(200, "<b>1 ms</b>",
 		fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=",
-			r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
+			r.describeTopic("keys").GetTopicId()), formValues("value", "1", "confirm", "keys"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
 
 	got := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil))

@@ -27,7 +27,7 @@ func TestNavigationMarksCurrentLinkAndTab(t *testing.T) {
 			{"/topic?name=orders", "true Topics, page Records", "first-record"},
 			{"/topic?name=orders&tab=unknown", "true Topics, page Records", "first-record"},
 			{"/topic?name=orders&tab=partitions", "true Topics, page Partitions", "End offset</th>"},
-			{"/topic?name=orders&page=1", "true Topics, page Partitions", "End offset</th>"},
+			{"/topic?name=orders&tab=partitions&page=1", "true Topics, page Partitions", "End offset</th>"},
 			{"/topic?name=orders&tab=activity", "true Topics, page Activity", "<figure"},
 			{"/tail?name=orders", "true Topics, page Live tail", "first-record"},
 			{"/settings?name=orders", "true Topics, page Settings", "retention.ms"},

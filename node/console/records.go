@@ -187,12 +187,6 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at position.Position) 
 	return req
 }
 
-// leaderEpochMax distinguishes a real leader epoch from a timestamp in a batch's leader epoch
-// field. The console sets ReadRequest.log_times, which asks the node to overwrite that field with
-// the batch's storage time in Unix seconds. Older nodes ignore the option and leave the epoch. A
-// value above leaderEpochMax is a time.
-const leaderEpochMax = 1_500_000_000
-
 // scanRecords calls f for each record that req selects, until f returns false. It returns the
 // offset at which a later scan should continue. It also sets req.ToOffset to the end offset that
 // the server reports, which can be lower than the requested one.
@@ -239,7 +233,9 @@ func (c *Console) scanRecords(
 				}
 
 				r := &storedRecord{Record: records[i], storedAtMs: records[i].TimestampMillis}
-				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
+
+				// ReadRequest.log_times replaces the leader epoch with the storage time in Unix seconds.
+				if seconds := uint32(header.LeaderEpoch); seconds > 0 {
 					r.storedAtMs = int64(seconds) * 1000
 				}
 

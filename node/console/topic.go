@@ -389,9 +389,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 func parseRetentionField(r *http.Request) (time.Duration, error) {
 	text := strings.TrimSpace(r.FormValue("retention"))
 	if text == "" {
-		// The form of earlier releases has a number of days instead.
-		days, err := parseFormInt(r, "days", 0, 36500)
-		return time.Duration(days) * 24 * time.Hour, err
+		return 0, nil
 	}
 
 	retention, err := units.ParseRetentionTime(text)

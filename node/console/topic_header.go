@@ -39,14 +39,10 @@ func newTopicHeader(r *http.Request, v *visitor, t *metav1.Topic, tab string) *t
 	}
 }
 
-// requestedTopicTab returns the tab of /topic to show. A page number without a tab selects the
-// partitions, because the links of earlier releases have that form.
+// requestedTopicTab returns the tab of /topic to show.
 func requestedTopicTab(r *http.Request) string {
-	switch tab := r.FormValue("tab"); {
-	case tab == partitionsTab || tab == activityTab:
+	if tab := r.FormValue("tab"); tab == partitionsTab || tab == activityTab {
 		return tab
-	case tab == "" && r.FormValue("page") != "":
-		return partitionsTab
 	}
 	return recordsTab
 }

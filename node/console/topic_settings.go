@@ -197,17 +197,6 @@ func (a topicAdminPages) confirmSettingForm(
 	return f, nil
 }
 
-// needsConfirmation reports whether a change must include the topic's name. The forms always ask
-// for it, but earlier releases accept a direct POST of some settings without it.
-func needsConfirmation(r *http.Request, setting string) bool {
-	switch setting {
-	case topicsetting.MaxCompactionLagMs, topicsetting.MinCleanableDirtyRatio, topicsetting.SegmentMs,
-		topicsetting.SegmentBytes:
-		return r.URL.Query().Has("reviewed")
-	}
-	return settings.CanDeleteRecords(setting)
-}
-
 // previewSetting validates a change as the cluster will, and returns the topic after the change.
 func (a topicAdminPages) previewSetting(
 	v *visitor, t *metav1.Topic, change *multiraftv1.TopicSetting,
@@ -265,7 +254,7 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 		return confirmSettingURL(r, t, change), err
 	}
 
-	if needsConfirmation(r, change.GetName()) {
+	if settings.CanDeleteRecords(change.GetName()) {
 		if err := checkConfirmation(r, t.GetName()); err != nil {
 			return "", err
 		}

@@ -244,9 +244,7 @@ func setEventStreamHeaders(w http.ResponseWriter) {
 // parseLastEventID parses the Last-Event-ID header of a reconnecting client. The ID lists one
 // offset per partition, such as "40,3,17". parseLastEventID returns where each partition resumes.
 //
-// A partition that was added after the ID was sent is read from its start. An ID from an older
-// release may have an empty offset, as in "40,,17". That partition starts at the position in the
-// "from" URL parameter.
+// A partition that was added after the ID was sent is read from its start.
 func parseLastEventID(id string, params readParams) ([]startPositionSetter, error) {
 	places := make([]startPositionSetter, len(params.partitions))
 	parts := strings.Split(id, ",")
@@ -257,7 +255,7 @@ func parseLastEventID(id string, params readParams) ([]startPositionSetter, erro
 
 	for i := range places {
 		switch {
-		case id == "" || i < len(parts) && parts[i] == "":
+		case id == "":
 			places[i] = params.setStartPosition
 		case i >= len(parts):
 			places[i] = startAtPosition(multiraftv1.Position_POSITION_START)

@@ -15,9 +15,6 @@ type Numbering struct {
 	Compiled string
 	// WithoutEntries counts no map entry, as JavaScript does.
 	WithoutEntries string
-	// EarlierNormalForm is the normal form in the releases before cluster version 10. It is set only
-	// with Source.CountsMapEntries.
-	EarlierNormalForm string
 }
 
 // Spelling is the form in which a Protobuf schema declares its maps.

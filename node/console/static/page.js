@@ -150,10 +150,6 @@ if (selectAll) {
   });
 }
 
-// Earlier releases showed a topic's partitions below its records, and linked to them with a fragment.
-const partitionsTab = document.querySelector(".tabs #partitions");
-if (partitionsTab && location.hash === "#partitions") location.replace(partitionsTab.href);
-
 if ("live" in document.body.dataset) setTimeout(live, document.querySelector(".unknown") ? 500 : every);
 
 document.addEventListener("keydown", (e) => {

@@ -18,14 +18,9 @@ func (r *request) client() registry.Client {
 	return registry.OtherClient
 }
 
-// isPlainGo is true for earlier releases of mrctl and of Confluent's Go client, and other Go programs.
+// isPlainGo is true for old releases of Confluent's Go client, and for other Go programs except mrctl.
 func (r *request) isPlainGo() bool {
 	return r.client() == registry.OtherClient && strings.HasPrefix(r.header.Get("User-Agent"), "Go-http-client/")
-}
-
-// isFromEarlierMrctl recognizes an import that cannot ask for the numbering of earlier releases.
-func (r *request) isFromEarlierMrctl(body registry.Request) bool {
-	return r.isPlainGo() && body.ID > 0 && string(body.RuleSet) == "null"
 }
 
 // format returns the requested format. Go's Protobuf parser rejects explicit map entries.
@@ -36,8 +31,6 @@ func (r *request) format() string {
 	case r.client() == registry.GoClient:
 		return formatWithMaps
 	case !r.isPlainGo():
-	case r.id > 0 && r.flag("deleted"): // only the decoder of earlier mrctl releases sends that
-		return formatCounted
 	case r.method == http.MethodGet && r.header.Get("Content-Type") != "" && !r.flag("deleted"):
 		return formatWithMaps // Confluent's client sends that header without a body
 	default:

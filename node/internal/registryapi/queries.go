@@ -235,7 +235,6 @@ func (r *request) decodeSchema(op acl.Operation) (body registry.Request, err err
 	}
 
 	body.Normalize, body.Client = r.flag("normalize"), r.client()
-	body.CountsMapEntries = body.CountsMapEntries || r.isFromEarlierMrctl(body)
 	return body, body.Validate()
 }
 

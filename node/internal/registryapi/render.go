@@ -14,7 +14,6 @@ const (
 	formatResolved   = "resolved"   // Avro with the references inlined
 	formatWithMaps   = "maps"       // Protobuf without explicit map entries
 	formatEarlier    = "earlier"    // the text that an earlier release served, if it has stored the version
-	formatCounted    = "counted"    // Protobuf text or a descriptor, whichever protoc numbers as the ID does
 )
 
 // converterOf returns the function that converts v to a format, or nil if v is already in it.
@@ -24,13 +23,6 @@ func converterOf(v *registry.Version, format string) func(schema.Parsed) (string
 	case format == formatSerialized:
 		if isProtobuf && !v.IsDescriptor() {
 			return schema.Parsed.Serialized
-		}
-	case format == formatCounted && isProtobuf:
-		return func(p schema.Parsed) (string, error) {
-			if n := schema.NumberingOf(p); n.Serialized != n.Compiled {
-				return p.Serialized()
-			}
-			return p.Text()
 		}
 	case format == formatWithMaps && isProtobuf && (v.IsDescriptor() || strings.Contains(v.Text, "map_entry")),
 		format == formatEarlier && v.CountsMapEntries && v.IsDescriptor():

@@ -34,7 +34,6 @@ type write struct {
 	// mayUseCache allows a response from stale state if there is no leader and nothing to change.
 	mayUseCache bool
 
-	reserved registry.Change
 	response any
 	outcome  access.Decision // Done or Unknown after an append that was or may have been stored
 }
@@ -91,7 +90,6 @@ func (w *writer) attempt(ctx context.Context, op *write) error {
 
 func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot) error {
 	facts := w.topic.describeWriter(state)
-	facts.Reserved = op.reserved
 	response, change, err := op.decide(state, facts)
 	if op.outcome == access.Unknown && registry.IsNotFound(err) {
 		return nil // an earlier attempt has made the deletion
@@ -118,8 +116,6 @@ func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot)
 		if err != nil {
 			return err
 		}
-
-		op.reserved = change
 
 		// Reading the reservation back would give other nodes time to append first.
 		state.State = state.AfterReservation(batch)

@@ -88,8 +88,7 @@ func (c *ClusterView) closedKafkaListenerProblems() []*multiraftv1.HealthReason 
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
 			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
-				"the other nodes have not learned this node's Kafka address yet, because the node has just started "+
-					"or an upgrade was just finalized",
+				"the other nodes have not learned this node's Kafka address yet, because the node has just started",
 				"wait a moment. If the problem persists, check the node's log")
 		}
 	}

@@ -77,8 +77,6 @@ func TestFilterByKeyboard(t *testing.T) {
 	r.followByKeyboard("Partitions")
 	r.waitForText("End offset")
 	r.checkLayout("partitions")
-	r.openPage(r.url(1, "/topic?name=orders#partitions"))
-	must(t, r.browser.WaitUntil(`document.querySelector("section#partitions")`, testkit.Timeout))
 	r.checkNoBrowserErrors()
 }
 

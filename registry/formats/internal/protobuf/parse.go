@@ -77,9 +77,6 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		return nil, errors.New(unescape(err.Error()))
 	}
 
-	if source.CountsMapEntries {
-		p.numbering.EarlierNormalForm = p.serialized
-	}
 	if p.numbering.Spelling == schema.Descriptor {
 		p.serialized = strings.Join(strings.Fields(p.source), "")
 	}
