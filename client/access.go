@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -82,16 +80,12 @@ func (c *Client) CreateUser(ctx context.Context, name, password string, rules ..
 // [Client.UsersWithKeys] returns such keys.
 func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRequest) error {
 	op := "create user " + req.GetName()
-	rules, err := normalizeACLHosts(ctx, c, op, req.GetRules())
-	if err != nil {
-		return err
-	}
-	if len(rules) > 0 {
+	if rules := normalizeACLHosts(req.GetRules()); len(rules) > 0 {
 		req = proto.CloneOf(req)
 		req.Rules = rules
 	}
 
-	err = c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+	err := c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.CreateUser(ctx, req)
 		return err
 	})
@@ -124,7 +118,7 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 }
 
 // SetUserGroups replaces the groups of a user. The ACLs for Group:NAME then apply to the user, however it
-// logs in. It needs cluster version 11.
+// logs in.
 func (c *Client) SetUserGroups(ctx context.Context, name string, groups []string) error {
 	return c.rpcClient.callAccessService(ctx, "set the groups of user "+name,
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
@@ -148,8 +142,6 @@ func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQ
 
 // AlterQuota sets the limits in q, and removes those whose value is 0. Other limits of the same user and
 // client ID keep their values. [Client.ListUsers] returns the quotas.
-//
-// Before cluster version 11, use [Client.SetQuota].
 func (c *Client) AlterQuota(ctx context.Context, q *multiraftv1.ClientQuota) error {
 	return c.rpcClient.callAccessService(ctx, "change a quota",
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
@@ -200,16 +192,11 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // and can be 0.
 //
 // The error is [InvalidArgument] if a new ACL could never match, for example because its Host is a
-// host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the
-// cluster version is below 8.
+// host name.
 func (c *Client) ChangeRules(
 	ctx context.Context, add, remove []*multiraftv1.AccessRule,
 ) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	add, err = normalizeACLHosts(ctx, c, "change ACLs", add)
-	if err != nil {
-		return nil, err
-	}
-
+	add = normalizeACLHosts(add)
 	err = c.rpcClient.callAccessService(ctx, "change ACLs",
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 			resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
@@ -241,9 +228,7 @@ func (c *Client) RemoveRules(
 // normalizeACLHosts returns a copy of the given ACLs, prepared for sending to the cluster. It sets
 // HostIsRange if an ACL's host is a CIDR range, and converts a single IP address to its canonical
 // form.
-func normalizeACLHosts(
-	ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule,
-) ([]*multiraftv1.AccessRule, error) {
+func normalizeACLHosts(rules []*multiraftv1.AccessRule) []*multiraftv1.AccessRule {
 	rules = slices.Clone(rules)
 	for i, r := range rules {
 		if strings.Contains(r.GetHost(), "/") && !r.GetVerbatim() {
@@ -254,36 +239,7 @@ func normalizeACLHosts(
 			rules[i].Host = addr.Unmap().String()
 		}
 	}
-
-	if !slices.ContainsFunc(rules, (*multiraftv1.AccessRule).GetHostIsRange) {
-		return rules, nil
-	}
-	return rules, requireClusterVersion(ctx, c, op, "an ACL for a CIDR range", clusterVersionForCIDRHosts)
-}
-
-// The cluster versions that introduced features of access control.
-const (
-	clusterVersionForCIDRHosts    = 8
-	clusterVersionForRequiredAuth = 8
-)
-
-// requireClusterVersion returns an UpgradeIncomplete error if the cluster version is below
-// minVersion. The client must check this itself, because a node on an earlier build would ignore
-// the new fields of a request and report success.
-func requireClusterVersion(ctx context.Context, c *Client, op, feature string, minVersion uint32) error {
-	users, err := c.ListUsers(ctx)
-	switch {
-	case errors.Is(err, NotAllowed):
-		// The caller may not read the cluster version, so skip the check. The actual request then
-		// fails with an error that names the required permission.
-		return nil
-	case err != nil || users.GetVersion() >= minVersion:
-		return err
-	}
-
-	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-		Message: fmt.Sprintf("%s requires cluster version %d: upgrade all nodes, then run mrctl cluster finalize",
-			feature, minVersion)}
+	return rules
 }
 
 // ListRules lists the ACLs for a principal such as "User:billing", or all ACLs if principal is
@@ -325,23 +281,14 @@ func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 
 // SetAuthenticationRequired sets whether the cluster rejects unauthenticated clients on all
 // protocols, whatever its ACLs allow. [Client.ListUsers] and [Client.ClusterStatus] report the
-// setting. It needs cluster version 8.
+// setting.
 //
 // Requiring authentication fails with [NotAllowed] if authorization is disabled or the caller has
 // not authenticated, and with [NodeUnproven] if a running node cannot authenticate to the others.
 func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) error {
 	const op = "set whether authentication is required"
-	if err := requireClusterVersion(ctx, c, op, "this setting", clusterVersionForRequiredAuth); err != nil {
-		return err
-	}
-
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		// Set On for the sake of older builds. They read only On, and would disable authorization
-		// if it were false. Current builds ignore On when AuthenticationRequired is set.
-		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{
-			On:                     true,
-			AuthenticationRequired: &required,
-		})
+		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: &required})
 		return err
 	})
 }

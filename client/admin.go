@@ -2,14 +2,12 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -49,8 +47,7 @@ func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, e
 }
 
 // ListTopicsFromLeader is like [Client.ListTopics], but does not accept the list of a node that has
-// lost contact with the metadata leader. It retries until the leader responds or ctx ends. Nodes
-// whose build predates cluster version 9 treat it as ListTopics.
+// lost contact with the metadata leader. It retries until the leader responds or ctx ends.
 func (c *Client) ListTopicsFromLeader(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
 	return c.listTopics(ctx, &multiraftv1.ListTopicsRequest{RequireLeader: true})
 }
@@ -143,12 +140,6 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 			return err
 		},
 	})
-
-	var e *Error
-	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
-		return 0, fmt.Errorf(
-			"%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
-	}
 	return version, err
 }
 

@@ -26,8 +26,7 @@ func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, re
 // returns [OffsetInUse]. Writers can thus detect each other without a lock.
 //
 // The condition makes retries safe, so the records are stored at most once. The error is
-// [OutcomeUnknown] if an attempt may have been stored; read the offset to find out. Before cluster
-// version 9, the error is [UpgradeIncomplete].
+// [OutcomeUnknown] if an attempt may have been stored; read the offset to find out.
 func (c *Client) AppendAt(
 	ctx context.Context, topic string, partition int, offset int64, records ...Record,
 ) (Receipt, error) {
@@ -52,7 +51,7 @@ type unaryAppender struct {
 func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
 	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
 	isMissing := errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)
-	if cached && (isMissing || errors.Is(err, UpgradeIncomplete) || errors.Is(err, RecordTooLarge)) {
+	if cached && (isMissing || errors.Is(err, RecordTooLarge)) {
 		// The cached metadata may be stale, for example if the topic was re-created or its limit was
 		// raised. Nothing was stored, so a retry is safe.
 		receipt, _, err = a.lookupTopicAndAppend(ctx, topic, u)
@@ -80,11 +79,6 @@ func (a *unaryAppender) lookupTopicAndAppend(
 func (a *unaryAppender) appendToKnownTopic(
 	ctx context.Context, desc *multiraftv1.DescribeResponse, u unaryAppend,
 ) (Receipt, error) {
-	if u.expectedOffset != nil && !desc.GetTakesExpectedOffset() {
-		return Receipt{}, newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition,
-			"a conditional append requires cluster version 9; upgrade all nodes, then run mrctl cluster finalize")
-	}
-
 	partition, records := u.partition, u.records
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
 		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound,

@@ -21,8 +21,7 @@ type Header = recordbatch.Header
 type Receipt struct {
 	// Partition is the partition that stored the batch.
 	Partition uint32
-	// Offset is the offset of the batch's first record. Nodes of earlier releases return -1 for a
-	// duplicate batch whose offset they no longer have.
+	// Offset is the offset of the batch's first record.
 	Offset int64
 	// Count is the number of records in the batch.
 	Count uint32

@@ -8,9 +8,10 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // clusterIDHeader is the gRPC metadata key for a cluster ID. A request carries the ID of the
@@ -25,25 +26,26 @@ const disasterRecoveryNumberHeader = "multiraft-recovery"
 // the same addresses.
 //
 // The first successful call binds the Client to the cluster ID in the response. A failed call does
-// not, because the requested topic may exist in another cluster at the next address. A node of an
-// older build reports no cluster ID, so its response does not bind the Client either.
+// not, because the requested topic may exist in another cluster at the next address.
 //
-// Invariant: a request that changes state always carries a cluster ID, unless the node reports none
-// (see ensureClusterIDKnown). So only read-only requests can reach two different clusters, and only
+// Invariant: a request that changes state always carries a cluster ID (see
+// verifyCluster). So only read-only requests can reach two different clusters, and only
 // before the Client is bound. If two concurrent requests reach different clusters, the first
 // response binds the Client, and the other request is retried.
 //
 // clusterBinding also keeps the Client away from nodes that missed a disaster recovery. A recovery
 // rebuilds a cluster without its lost nodes, but those nodes may return and form a majority of
 // their own. Recoveries are numbered, and each request carries the highest number that the Client
-// has seen. A node that missed that recovery rejects the request. A node of an older build does not
-// check the number, so the Client discards its response if it missed the recovery.
+// has seen. A node that missed that recovery rejects the request. A request that was sent before the
+// Client saw that number lacks it, so the Client also discards the responses of such a node.
 type clusterBinding struct {
 	// clusterID is nil until the Client has learned the ID from a successful call.
 	clusterID atomic.Pointer[string]
 	// latestDisasterRecoveryNumber identifies the most recent disaster recovery that any node has
 	// reported. Later recoveries have higher numbers.
 	latestDisasterRecoveryNumber atomic.Uint64
+	// isVerified is set once verifyCluster has succeeded.
+	isVerified atomic.Bool
 }
 
 // withClusterID adds the cluster ID to the outgoing gRPC metadata in ctx, along with the number of
@@ -130,15 +132,21 @@ func (b *clusterBinding) interceptUnary(
 // errNodeMissedDisasterRecovery is returned instead of a response from a node that missed a
 // disaster recovery. Its reason is WrongCluster, because such a node effectively belongs to another
 // cluster.
-var errNodeMissedDisasterRecovery = func() error {
-	st := status.New(codes.FailedPrecondition, "this node was left out of a disaster recovery of the cluster, "+
-		"so its data directory is stale and must not be used")
-	detailed, err := st.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(WrongCluster)})
+var errNodeMissedDisasterRecovery = newPreconditionStatus(WrongCluster, "this node was left out of a disaster "+
+	"recovery of the cluster, so its data directory is stale and must not be used")
+
+var errUnsupportedRelease = newPreconditionStatus(UpgradeIncomplete, "the node runs a release before 0.6.0, "+
+	"which this client does not support; upgrade the cluster, or use the client of the node's release")
+
+// newPreconditionStatus returns an error in the form in which a node would send it.
+func newPreconditionStatus(reason Reason, message string) error {
+	st, err := status.New(codes.FailedPrecondition, message).
+		WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(reason)})
 	if err != nil { // fails only if the details cannot be encoded
 		panic(err)
 	}
-	return detailed.Err()
-}()
+	return st.Err()
+}
 
 // interceptStream adds the cluster ID to a streaming RPC. The ID is already known, because the
 // Client looks up the topic with a unary RPC before it opens a stream.
@@ -154,16 +162,24 @@ func (b *clusterBinding) interceptStream(
 	return open(ctx, desc, conn, method, opts...)
 }
 
-// ensureClusterIDKnown learns the cluster ID from the node at conn, unless the Client already knows
-// one. It sends a health check, which has no side effects. interceptUnary takes the ID from the
-// response.
-func (b *clusterBinding) ensureClusterIDKnown(ctx context.Context, conn *grpc.ClientConn) error {
-	if b.clusterID.Load() != nil {
+// verifyCluster must succeed before the Client sends its first change. It learns the cluster ID from
+// the node at conn, and refuses a node of a release before 0.6.0.
+//
+// It calls DescribeRegistry, which 0.6.0 introduced, has no effect and needs no permission.
+// interceptUnary takes the ID from the response.
+func (b *clusterBinding) verifyCluster(ctx context.Context, conn *grpc.ClientConn) error {
+	if b.isVerified.Load() {
 		return nil
 	}
-	_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		return nil
+
+	_, err := multiraftv1.NewAdminServiceClient(conn).DescribeRegistry(ctx, &multiraftv1.DescribeRegistryRequest{})
+	if status.Code(err) == codes.Unimplemented && !errorFromStatus("", err).addrLacksClientAPI() {
+		return errUnsupportedRelease
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	b.isVerified.Store(true)
+	return nil
 }

@@ -2,16 +2,14 @@ package client
 
 import (
 	"context"
-	"errors"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // ClusterDefaults returns the cluster-wide defaults that are set, under the names of Kafka's broker
-// settings. docs/defaults.md lists them. A cluster of an earlier release has none.
+// settings. docs/defaults.md lists them.
 func (c *Client) ClusterDefaults(ctx context.Context) (map[string]string, error) {
 	var resp *multiraftv1.DescribeClusterDefaultsResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
@@ -23,15 +21,11 @@ func (c *Client) ClusterDefaults(ctx context.Context) (map[string]string, error)
 			return err
 		},
 	})
-	if isUnknownMethod(err) {
-		return nil, nil
-	}
 	return resp.GetDefaults(), err
 }
 
 // AlterClusterDefaults sets and resets cluster-wide defaults, all or none, and returns the defaults
-// that are then set. It never changes the retention of an existing topic. The call fails with
-// [UpgradeIncomplete] before cluster version 10.
+// that are then set. It never changes the retention of an existing topic.
 func (c *Client) AlterClusterDefaults(
 	ctx context.Context, set map[string]string, reset ...string,
 ) (map[string]string, error) {
@@ -52,15 +46,5 @@ func (c *Client) AlterClusterDefaults(
 			return err
 		},
 	})
-	if isUnknownMethod(err) {
-		return nil, &Error{Op: operation, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-			Message: "the node runs an earlier release; upgrade all nodes, then run mrctl cluster finalize"}
-	}
 	return resp.GetDefaults(), err
-}
-
-// isUnknownMethod reports whether err comes from a node whose release lacks the call.
-func isUnknownMethod(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Code == codes.Unimplemented && !e.addrLacksClientAPI()
 }

@@ -282,27 +282,48 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 	})
 }
 
-func TestClientAcceptsMissingClusterID(t *testing.T) {
+// A node of an earlier release ignores unknown request fields, so it must receive no change.
+func TestClientRefusesEarlierRelease(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		cluster, c := startCluster(t, 3)
-		cluster.SetID("")
+		cluster, _ := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
-		p := newTestProducer(t, c, "t", ProducerConfig{})
-		appendNumberedRecords(t, p, 0, 10)
-		if _, _, err := c.CreateTopic(testContext(t), "new", 1, 1); err != nil {
-			t.Error(err)
-		}
+		c := openIntercepted(t, cluster, func(method string) error {
+			if method == multiraftv1.AdminService_DescribeRegistry_FullMethodName {
+				return status.Error(codes.Unimplemented, "unknown method DescribeRegistry")
+			}
+			return nil
+		})
 
-		cluster.SetID("named after an upgrade")
-		if _, err := c.ListTopics(testContext(t)); err != nil {
-			t.Error(err)
+		_, _, err := c.CreateTopic(testContext(t), "new", 1, 1)
+		if !errors.Is(err, UpgradeIncomplete) || !strings.Contains(err.Error(), "before 0.6.0") {
+			t.Errorf("CreateTopic() = %v, want UpgradeIncomplete that names the release", err)
 		}
-
-		cluster.SetID("another")
-		if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
-			t.Errorf("ListTopics() after the cluster ID changed = %v, want WrongCluster", err)
+		if topics, err := c.ListTopics(testContext(t)); err != nil || len(topics) != 1 {
+			t.Errorf("ListTopics() = %v, %v, want only topic t", topics, err)
 		}
 	})
+}
+
+// openIntercepted returns a Client that calls before ahead of each unary RPC. If before returns an
+// error, the RPC fails with it and is not sent.
+func openIntercepted(t *testing.T, cluster *clienttest.Cluster, before func(method string) error) *Client {
+	intercept := func(
+		ctx context.Context, method string, req, reply any,
+		conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption,
+	) error {
+		if err := before(method); err != nil {
+			return err
+		}
+		return call(ctx, method, req, reply, conn, opts...)
+	}
+
+	c, err := Open(onTestNetwork(t, Config{
+		Addrs:       cluster.Addrs(),
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(intercept)},
+	}))
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.Close()) })
+	return c
 }
 
 func TestClientRejectsNodeThatMissedRecovery(t *testing.T) {

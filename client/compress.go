@@ -26,19 +26,9 @@ const compressWorkersMax = 4
 // traceparentKey is the record header that holds a W3C trace context.
 const traceparentKey = "traceparent"
 
-// Compresses reports whether p currently compresses its batches. Compression requires a codec in
-// ProducerConfig.Compression and a cluster that accepts compressed batches. An older cluster starts
-// to accept them once it is upgraded and the upgrade is finalized. An active Producer notices that
-// within a minute.
-func (p *Producer) Compresses() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.shouldCompressLocked()
-}
-
-func (p *Producer) shouldCompressLocked() bool {
-	return p.cfg.Compression != NoCompression && p.clusterAcceptsCompression
-}
+// Compresses reports whether p compresses its batches, which it does if ProducerConfig.Compression
+// names a codec.
+func (p *Producer) Compresses() bool { return p.cfg.Compression != NoCompression }
 
 // compressor compresses a Producer's batches in a pool of worker goroutines.
 type compressor struct {

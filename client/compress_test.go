@@ -126,33 +126,6 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 	}
 }
 
-func TestCompressionStartsAfterUpgrade(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		cluster, c := startCluster(t, 1)
-		cluster.CreateTopic("t", 1)
-		cluster.SetPlainOnly(true)
-		p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
-		appendNumberedRecords(t, p, 0, 1000)
-		if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
-			t.Fatalf(
-				"cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
-		}
-
-		cluster.SetPlainOnly(false)
-		p.mu.Lock()
-		p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due
-		p.mu.Unlock()
-
-		for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
-			if ctx.Err() != nil {
-				t.Fatal("timed out waiting for a compressed batch after the cluster upgrade")
-			}
-			testkit.AdvanceClock(t, 100*time.Millisecond)
-			appendNumberedRecords(t, p, 0, 1000)
-		}
-	})
-}
-
 func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startCluster(t, 1)
@@ -162,15 +135,13 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 			t.Fatal("Compresses() = false on a cluster that supports compression, want true")
 		}
 
-		cluster.SetPlainOnly(true)
 		refusals := 0
-		enough := make(chan struct{})
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-			refusals++
 			if refusals == 3 {
-				close(enough)
+				return clienttest.None
 			}
-			return clienttest.None
+			refusals++
+			return clienttest.VersionUnknown
 		})
 
 		ctx := testContext(t)
@@ -179,38 +150,31 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		select {
-		case <-enough:
-		case <-ctx.Done():
-			t.Fatal("timed out waiting for the producer to retry the rejected batch twice")
-		}
-
-		cluster.SetPlainOnly(false)
-		if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
-			t.Errorf("Flush() = %v with %d compressed batches stored, want nil and 1", err, cluster.Compressed("t", 0))
+		if err := p.Flush(ctx); err != nil || refusals != 3 || cluster.Compressed("t", 0) != 1 {
+			t.Errorf("Flush() = %v after %d refusals, with %d compressed batches stored, want nil, 3 and 1",
+				err, refusals, cluster.Compressed("t", 0))
 		}
 	})
 }
 
 func TestCopyingBatchesPreservesCompression(t *testing.T) {
 	cluster, c := startCluster(t, 1)
-	for _, name := range []string{"from", "as", "plain", "early"} {
+	for _, name := range []string{"from", "as", "plain"} {
 		cluster.CreateTopic(name, 1)
 	}
 
 	appendNumberedRecords(t, newTestProducer(t, c, "from", ProducerConfig{Compression: Gzip}), 0, 1000)
 	for _, x := range []struct {
-		to              string
-		compressed, old bool
-		want            int
-	}{{"as", true, false, cluster.Compressed("from", 0)}, {"plain", false, false, 0}, {"early", true, true, 0}} {
+		to         string
+		compressed bool
+		want       int
+	}{{"as", true, cluster.Compressed("from", 0)}, {"plain", false, 0}} {
 		r, err := c.NewReader(testContext(t), "from", ReadConfig{Compressed: x.compressed})
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		batches := readAllBatches(t, r)
-		cluster.SetPlainOnly(x.old)
 		p := newTestProducer(t, c, x.to, ProducerConfig{})
 		for _, b := range batches {
 			if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {

@@ -165,8 +165,7 @@ type ProducerConfig struct {
 	// batches for that partition fail too. Storing them would skip the failed batch's offsets, so
 	// that batch could never be stored.
 	//
-	// KeepOffsets requires the alter permission on the topic and the describe permission on the
-	// cluster. [Client.NewProducer] fails with [UpgradeIncomplete] before cluster version 8.
+	// KeepOffsets requires the alter permission on the topic.
 	KeepOffsets bool
 	// Unary sends each batch in its own unary RPC instead of on a stream, with one batch in flight
 	// per partition.

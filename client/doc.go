@@ -90,6 +90,10 @@
 //
 // The Client skips an address that another cluster has taken over, as long as a node of its own
 // cluster responds at some other address. If no such node responds, Producers, Readers and all
-// calls fail with WrongCluster. Open a new Client to use the other cluster. Nodes of older builds
-// neither report nor check the cluster ID.
+// calls fail with WrongCluster. Open a new Client to use the other cluster.
+//
+// # Supported releases
+//
+// The nodes must run release 0.6.0 or later. An earlier node would ignore the request fields that it
+// does not know, so the Client sends it no change, and fails with [UpgradeIncomplete].
 package client

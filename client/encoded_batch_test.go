@@ -259,7 +259,7 @@ func TestCreateTopicDedupesByRequestID(t *testing.T) {
 	one := [RequestIDBytes]byte{1}
 	two := [RequestIDBytes]byte{2}
 	create := func(request [RequestIDBytes]byte) (uint64, error) {
-		id, _, err := c.CreateTopicAs(testContext(t), request, "t", 2, 1, Retention{})
+		id, _, err := c.CreateTopicOf(testContext(t), request, NewTopic{Name: "t", Partitions: 2, Replicas: 1})
 		return id, err
 	}
 	first, err := create(one)
@@ -267,14 +267,14 @@ func TestCreateTopicDedupesByRequestID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := create(one); err != nil || again != first {
-		t.Errorf("CreateTopicAs(same request ID) = topic %d, %v, want topic %d", again, err, first)
+		t.Errorf("CreateTopicOf(same request ID) = topic %d, %v, want topic %d", again, err, first)
 	}
 	if _, err := create(two); !errors.Is(err, TopicExists) {
-		t.Errorf("CreateTopicAs(different request ID) = %v, want TopicExists", err)
+		t.Errorf("CreateTopicOf(different request ID) = %v, want TopicExists", err)
 	}
 
 	cluster.DeleteTopic("t")
 	if id, err := create(one); err != nil || id == first {
-		t.Errorf("CreateTopicAs(same request ID) after deletion = topic %d, %v, want a new topic ID", id, err)
+		t.Errorf("CreateTopicOf(same request ID) after deletion = topic %d, %v, want a new topic ID", id, err)
 	}
 }

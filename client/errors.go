@@ -38,8 +38,7 @@ var (
 	// ReadConfig.Follow does not fail; it resumes at the truncation point.
 	ErrLogRewound = errors.New("a disaster recovery of the cluster truncated the partition below the offset being read")
 	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
-	// NewTopic.FirstOffsets. Either an old node that ignores the field created the topic, or an
-	// earlier request with the same request ID specified other offsets.
+	// NewTopic.FirstOffsets. An earlier request with the same request ID specified other offsets.
 	ErrFirstOffsets = errors.New("the topic exists, but its log start offsets differ from those in the create request")
 )
 
@@ -298,8 +297,7 @@ func (e *Error) logStartOffset() int64 {
 }
 
 // recoveryDetails returns the offset at which the node would have started a read, and the number of
-// the latest disaster recovery. An OffsetOutOfRange error has them if the read has missed a recovery,
-// unless the node runs release 0.5.0 or earlier.
+// the latest disaster recovery. An OffsetOutOfRange error has them if the read has missed a recovery.
 func (e *Error) recoveryDetails() (nextOffset int64, recovery uint64, ok bool) {
 	nextOffset, offsetErr := strconv.ParseInt(e.Metadata["next_offset"], 10, 64)
 	recovery, recoveryErr := strconv.ParseUint(e.Metadata["recovery"], 10, 64)

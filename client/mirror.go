@@ -2,21 +2,14 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // Mirrors holds the calls with which `mrctl mirror` copies topics from another cluster. The methods
-// correspond to the RPCs of MirrorService. Before cluster version 9, they fail with
-// [UpgradeIncomplete].
-//
-// Call List before CreateTopic or Append, because nodes of earlier releases ignore the mirror fields
-// of those two requests.
+// correspond to the RPCs of MirrorService.
 type Mirrors struct{ rpc *rpcClient }
 
 // Mirrors returns the calls for mirrored topics.
@@ -30,9 +23,8 @@ func (m Mirrors) List(ctx context.Context) (*multiraftv1.ListMirrorsResponse, er
 
 // CreateTopic creates a topic that follows source.
 func (m Mirrors) CreateTopic(ctx context.Context, t NewTopic, source *multiraftv1.MirrorSource) error {
-	requestID := make([]byte, RequestIDBytes)
-	rand.Read(requestID) // never fails
-	req := t.toCreateRequest(requestID)
+	requestID := NewRequestID()
+	req := t.toCreateRequest(requestID[:])
 	req.Mirror = source
 
 	return m.callAdminService(ctx, "create topic "+t.Name,
@@ -55,12 +47,7 @@ func (m Mirrors) callAdminService(
 	})
 }
 
-// Start makes an existing topic follow source.
-func (m Mirrors) Start(ctx context.Context, topicID uint64, source *multiraftv1.MirrorSource) error {
-	return m.StartWith(ctx, &multiraftv1.StartMirrorRequest{TopicId: topicID, Source: source})
-}
-
-// StartWith is like Start, but can also record and resolve faults.
+// StartWith makes an existing topic follow a source. It can also record and resolve faults.
 func (m Mirrors) StartWith(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {
 	_, err := callMirrorService(ctx, m, "start mirror", multiraftv1.MirrorServiceClient.StartMirror, req)
 	return err
@@ -155,9 +142,6 @@ func callMirrorService[Req, Resp any](
 		changesState:   true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			resp, err = method(multiraftv1.NewMirrorServiceClient(conn), ctx, req)
-			if status.Code(err) == codes.Unimplemented {
-				return olderReleaseError(op, "the request failed", "mirroring")
-			}
 			return err
 		},
 	})

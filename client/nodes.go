@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -72,16 +71,10 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 		return nil, errors.New("check whether a rack can stop: the rack name is empty")
 	}
 
-	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack),
+	return callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack),
 		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
 			return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
 		})
-	// A node of an older build ignores the Rack field, and responds that node 0 does not exist.
-	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.NotFound {
-		return nil, fmt.Errorf("%w: the node runs a build that is too old to check a rack; upgrade the nodes first",
-			err)
-	}
-	return resp, err
 }
 
 // MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
@@ -140,8 +133,7 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 }
 
 // DescribeRebalancing returns the automatic replica moves that are running and planned, and the
-// pinned partitions, which rebalancing skips. Like the other rebalancing calls, it requires cluster
-// version 8.
+// pinned partitions, which rebalancing skips.
 func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
 	var resp *multiraftv1.DescribeRebalancingResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
@@ -153,7 +145,7 @@ func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.Describe
 			return err
 		},
 	})
-	return resp, addRebalancingUpgradeHint(err)
+	return resp, err
 }
 
 // SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
@@ -162,7 +154,7 @@ func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
 		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
 			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
 		})
-	return addRebalancingUpgradeHint(err)
+	return err
 }
 
 // SpreadTopics turns automatic replica moves on, including those that only even out a topic. A new
@@ -172,7 +164,7 @@ func (c *Client) SpreadTopics(ctx context.Context) error {
 		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
 			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: true, SpreadTopics: true})
 		})
-	return addRebalancingUpgradeHint(err)
+	return err
 }
 
 // UnpinPartition allows automatic moves of a partition that [Client.MovePartition] has pinned. It
@@ -192,15 +184,5 @@ func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPart
 		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
 			return a.UnpinPartitions(ctx, req)
 		})
-	return resp.GetUnpinned(), addRebalancingUpgradeHint(err)
-}
-
-// addRebalancingUpgradeHint adds upgrade advice to err if the node does not implement the RPCs for
-// automatic rebalancing.
-func addRebalancingUpgradeHint(err error) error {
-	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
-		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; "+
-			"upgrade all nodes, then run mrctl cluster finalize", err)
-	}
-	return err
+	return resp.GetUnpinned(), err
 }

@@ -63,9 +63,7 @@ func recordAttempt(
 	e := errorFromStatus(method, err)
 	switch {
 	case reachedNoHandler(method, e, node.Addr != nil):
-	case e.mayHaveBeenStored(), isCoordinatorShutdown(method, e):
-		outcome.mayHaveTakenEffect = true
-	case e.Metadata["applied"] == "true": // earlier releases send this with NoLeader for AlterTopic
+	case e.mayHaveBeenStored():
 		outcome.mayHaveTakenEffect = true
 	case e.Reason == conclusiveReasons[method]:
 		outcome.mayHaveTakenEffect = false
@@ -85,7 +83,7 @@ func reachedNoHandler(method string, e *Error, hadConnection bool) bool {
 		return !hadConnection || strings.Contains(e.Message, "the client speaks plaintext")
 	case method == multiraftv1.LogService_AppendOnce_FullMethodName,
 		method == multiraftv1.TransactionService_EndTransaction_FullMethodName:
-		return false // as in every release, any timeout of these calls is an unknown outcome
+		return false // any timeout of these calls is an unknown outcome
 	}
 	return e.Reason == "" && !hadConnection
 }
@@ -112,16 +110,6 @@ func needsOutcome(method string, req any) bool {
 
 	name := path.Base(method)
 	return !slices.ContainsFunc(queryPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-}
-
-// isCoordinatorShutdown reports whether a transaction coordinator's node failed a request because
-// it is stopping. The first release with transactions returns Stopping even after it has proposed
-// the request, and a node that forwarded the request changes that reason to NoLeader.
-func isCoordinatorShutdown(method string, e *Error) bool {
-	if !strings.HasPrefix(method, "/multiraft.v1.Transaction") {
-		return false
-	}
-	return e.Reason == Stopping || e.Reason == NoLeader && strings.Contains(e.Message, "is shutting down")
 }
 
 // errorToReport returns the result of the call r, whose last attempt ended with err.

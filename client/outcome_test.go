@@ -30,11 +30,8 @@ func TestOutcomeOfFailedCalls(t *testing.T) {
 		cluster := nodes.Start(t, 1)
 		c := cluster.Client(client.Config{})
 		for name, test := range map[string]func(*transactionFixture){ // the order does not matter
-			"stopping":        testCommitOnStoppingOldNode,
 			"abort-refused":   testAbortFindsCommit,
-			"operator-abort":  testOperatorAbortOnStoppingOldNode,
 			"admin":           testChangeWithLostResponse,
-			"alter":           testUnconfirmedAlterOnOldNode,
 			"no-effect":       testErrorsWithoutEffect,
 			"delete":          testRetriedDeletions,
 			"compacted":       testFailedCheckOfCreatedTopic,
@@ -112,31 +109,9 @@ func wantOutcome(t *testing.T, call string, err, want error, wantUnknown bool) {
 	}
 }
 
-// A stopping node of an earlier release rejects a commit that it has already proposed.
-func testCommitOnStoppingOldNode(f *transactionFixture) {
-	for _, response := range []error{
-		f.nodeError(client.Stopping, "the node is stopping"),
-		f.nodeError(client.NoLeader, "the leader, node 2, is shutting down"),
-	} {
-		t := f.newTransactor(f.replaceResponse("EndTransaction", response, errConnection))
-		wantOutcome(f.t, "Do()", t.Do(f.shortContext(), f.appendInTransaction), client.OutcomeUnknown, true)
-		wantOutcome(f.t, "the next Do()", t.Do(f.ctx, f.appendInTransaction), nil, false)
-	}
-}
-
 func testAbortFindsCommit(f *transactionFixture) {
 	t := f.newTransactor(f.replaceResponse("EndTransaction", f.nodeError(client.NotAllowed, "denied"), nil))
 	wantOutcome(f.t, "Do() that committed", t.Do(f.ctx, f.appendInTransaction), nil, false)
-}
-
-func testOperatorAbortOnStoppingOldNode(f *transactionFixture) {
-	operator := f.newClient(f.replaceResponse("AbortTransaction", f.nodeError(client.Stopping, "stopping"), nil))
-	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
-		testkit.Must(f.t, f.appendInTransaction(tx))
-		wantOutcome(f.t, "AbortTransaction()", operator.AbortTransaction(f.ctx, f.name), client.OutcomeUnknown, true)
-		return nil
-	})
-	wantOutcome(f.t, "Do()", err, client.ErrAborted, false)
 }
 
 func testChangeWithLostResponse(f *transactionFixture) {
@@ -156,21 +131,6 @@ func testChangeWithLostResponse(f *transactionFixture) {
 		if !errors.Is(err, client.OutcomeUnknown) || errors.Is(err, client.LoginFailed) {
 			f.t.Errorf("%s with a rejected retry = %v, want only OutcomeUnknown", name, err)
 		}
-	}
-}
-
-// A node of an earlier release returns NoLeader for a change that some partitions have not confirmed.
-func testUnconfirmedAlterOnOldNode(f *transactionFixture) {
-	st, err := status.New(codes.Unavailable, "unconfirmed").WithDetails(&errdetails.ErrorInfo{
-		Domain: "multiraft", Reason: string(client.NoLeader), Metadata: map[string]string{"applied": "true"},
-	})
-	testkit.Must(f.t, err)
-
-	c := f.newClient(f.replaceResponse("AlterTopic", st.Err(), st.Err()))
-	_, _, err = c.AlterTopic(f.shortContext(), f.name, client.RetentionChange{Age: new(time.Hour)})
-	e, ok := errors.AsType[*client.Error](err)
-	if !ok || e.Reason != client.OutcomeUnknown || e.Metadata["applied"] != "true" {
-		f.t.Errorf("AlterTopic() = %v, want OutcomeUnknown with the metadata applied=true", err)
 	}
 }
 

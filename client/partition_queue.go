@@ -194,8 +194,8 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 		return q.consecutiveFailures < accessDeniedTriesMax
 	}
 
-	// UpgradeIncomplete means that the batch is compressed, and that this node has not learned yet
-	// that the cluster accepts compressed batches. It soon will, so retry.
+	// A node of a new cluster returns UpgradeIncomplete until it has learned the cluster version. It
+	// soon will, so retry.
 	if e.Reason == UpgradeIncomplete {
 		return true
 	}

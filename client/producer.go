@@ -85,8 +85,6 @@ type Producer struct {
 	closeDone              chan struct{} // closed when the first Close call has finished
 	closeErr               error         // result of the first Close call
 
-	clusterAcceptsCompression bool // whether the cluster accepts compressed batches; never reset
-
 	wakeTimerLoop chan struct{} // wakes runTimerLoop; capacity 1
 
 	metadataRefresher metadataRefresher
@@ -104,12 +102,6 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
-	}
-
-	if cfg.KeepOffsets {
-		if err := c.checkCanKeepOffsets(ctx); err != nil {
-			return nil, err
-		}
 	}
 
 	id, err := c.rpcClient.newProducerID(ctx)
@@ -131,20 +123,6 @@ func (p *Producer) startGoroutines() {
 			p.wg.Go(p.compressor.runWorker)
 		}
 	}
-}
-
-// keepOffsetsMinClusterVersion is the first cluster version that supports
-// ProducerConfig.KeepOffsets. Nodes of earlier releases would ignore the option.
-const keepOffsetsMinClusterVersion = 8
-
-func (c *Client) checkCanKeepOffsets(ctx context.Context) error {
-	st, err := c.ClusterStatus(ctx)
-	if err == nil && st.GetVersion() < keepOffsetsMinClusterVersion {
-		return newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition,
-			"ProducerConfig.KeepOffsets requires cluster version %d, but the cluster has version %d; "+
-				"upgrade all nodes, then run mrctl cluster finalize", keepOffsetsMinClusterVersion, st.GetVersion())
-	}
-	return err
 }
 
 func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeResponse, id recordbatch.Producer) *Producer {
@@ -190,9 +168,6 @@ func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordba
 		})
 	}
 
-	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
-	// compression can only come from a node with stale metadata.
-	p.clusterAcceptsCompression = p.clusterAcceptsCompression || desc.GetTakesCompressed()
 	p.nextMetadataRefreshAt = time.Now().Add(metadataRefreshInterval)
 	p.requestIDAtLastRefresh = p.lastRequestID
 }
@@ -270,8 +245,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 // partition.
 //
 // The batch gets a new base offset, producer ID and sequence number. Its records, timestamps and
-// compression are preserved, except that the batch is decompressed if the cluster does not accept
-// compressed batches yet. Like Append, AppendBatch copies its input, blocks while the buffer is
+// compression are preserved. Like Append, AppendBatch copies its input, blocks while the buffer is
 // full, and returns a Ticket for the result. Unlike Append, it leaves the record size check to the
 // node.
 //
@@ -303,10 +277,6 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 			encoded, err = recordbatch.CompressLarge(encoded, recordbatch.Codec(info.Compression))
 		}
 	}
-
-	if err == nil {
-		encoded, err = p.decompressIfUnsupported(encoded)
-	}
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
@@ -335,18 +305,6 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	q.enqueue(b, now)
 	p.sendAndScheduleQueue(q, now)
 	return Ticket{batch: b}, nil
-}
-
-// decompressIfUnsupported returns b, decompressed if the cluster does not accept compressed
-// batches.
-func (p *Producer) decompressIfUnsupported(b []byte) ([]byte, error) {
-	p.mu.Lock()
-	accepted := p.clusterAcceptsCompression
-	p.mu.Unlock()
-	if accepted {
-		return b, nil
-	}
-	return decompress(b)
 }
 
 func (p *Producer) checkPartition(partition int) error {

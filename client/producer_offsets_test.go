@@ -15,11 +15,6 @@ func TestProducerKeepOffsets(t *testing.T) {
 		cluster.CreateTopic("t", 1)
 		ctx := testContext(t)
 		cfg := ProducerConfig{KeepOffsets: true}
-		if _, err := c.NewProducer(ctx, "t", cfg); !errors.Is(err, UpgradeIncomplete) {
-			t.Fatalf("NewProducer(KeepOffsets) on an old cluster = %v, want UpgradeIncomplete", err)
-		}
-
-		cluster.SetVersion(8)
 		p := newTestProducer(t, c, "t", cfg)
 		if _, err := p.Append(ctx, 0, Record{}); !errors.Is(err, InvalidArgument) {
 			t.Errorf("Append() with KeepOffsets = %v, want InvalidArgument", err)

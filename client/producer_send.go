@@ -41,7 +41,7 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if q.shouldCloseOpenBatch(now, p.cfg.Linger, p.cfg.InFlight) {
 		q.closeOpenBatch(now)
 	}
-	if p.shouldCompressLocked() {
+	if p.Compresses() {
 		p.compressor.enqueue(q)
 	}
 

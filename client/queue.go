@@ -7,16 +7,13 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // Queues holds the calls for queues, which Kafka calls share groups. The methods correspond to the
-// RPCs of QueueService. Before cluster version 9, they fail with [UpgradeIncomplete]. To process a
-// queue's records, use [Client.Work].
+// RPCs of QueueService. To process a queue's records, use [Client.Work].
 type Queues struct {
 	rpc             *rpcClient
 	waitsForCluster bool // see unaryRequest
@@ -44,7 +41,7 @@ func (q Queues) Alter(ctx context.Context, req *multiraftv1.AlterQueueRequest) (
 }
 
 // Pause stops the deliveries of a queue until [Queues.Resume]. Running jobs can still be
-// acknowledged. It requires cluster version 10.
+// acknowledged.
 func (q Queues) Pause(ctx context.Context, queue string) error {
 	_, err := q.Alter(ctx, queuecontrol.NewPauseRequest(queue, true))
 	return err
@@ -57,19 +54,13 @@ func (q Queues) Resume(ctx context.Context, queue string) error {
 }
 
 // DelayHeader returns the record header with which queues deliver a record no sooner than delay after
-// its timestamp. It fails if the delay exceeds 365 days, or the cluster version is below 10.
-func (q Queues) DelayHeader(ctx context.Context, delay time.Duration) (Header, error) {
+// its timestamp. It fails if the delay exceeds 365 days.
+func (q Queues) DelayHeader(_ context.Context, delay time.Duration) (Header, error) {
 	if delay < 0 || delay > queuecontrol.DelayMax {
 		return Header{}, fmt.Errorf("the delay is %v, but must be from 0 to 365 days", delay)
 	}
 
-	resp, err := callQueueService(ctx, q, "check support for delays", multiraftv1.QueueServiceClient.ListQueues,
-		&multiraftv1.ListQueuesRequest{})
-	if err == nil && !resp.GetSupportsDelays() {
-		err = fmt.Errorf("a delay requires cluster version 10; upgrade all nodes, then run mrctl cluster finalize: %w",
-			UpgradeIncomplete)
-	}
-	return Header{Key: queuecontrol.DelayHeader, Value: []byte(delay.String())}, err
+	return Header{Key: queuecontrol.DelayHeader, Value: []byte(delay.String())}, nil
 }
 
 // Reset discards a queue's delivery state in one topic, and starts again at the given position.
@@ -210,9 +201,6 @@ func callQueueService[Req, Resp any](
 		waitsForCluster: q.waitsForCluster,
 		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			resp, err = method(multiraftv1.NewQueueServiceClient(conn), ctx, req)
-			if status.Code(err) == codes.Unimplemented {
-				return olderReleaseError(op, "the request failed", "queues")
-			}
 			return err
 		},
 	})

@@ -15,8 +15,7 @@ import (
 const reasonBytesSent = 1 << 10
 
 // RetryAfter returns an error with which a [JobHandler] fails its attempt, and chooses the time until
-// the next one, instead of the queue's backoff. The limit is 365 days. Before cluster version 10, the
-// backoff applies.
+// the next one, instead of the queue's backoff. The limit is 365 days.
 func RetryAfter(delay time.Duration, cause error) error {
 	return &retryAfterError{min(max(delay, 0), queuecontrol.DelayMax), cmp.Or(cause, errRetryRequested)}
 }

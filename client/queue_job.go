@@ -38,12 +38,6 @@ func (w *worker) process(d *delivery, lock time.Duration) {
 	w.untrack(d)
 	req.Receipt = w.latestReceipt(d)
 	_, err := w.queues.AcknowledgeWith(w.acknowledging, req)
-	if errors.Is(err, UpgradeIncomplete) && req.DelayMs != nil {
-		w.logger.Warn("multiraftd: the queue's backoff replaces a job's delay", "job", job.String(), "because", err)
-		req.DelayMs = nil
-		_, err = w.queues.AcknowledgeWith(w.acknowledging, req)
-	}
-
 	switch {
 	case err == nil:
 	case isRetryRejected(err, InvalidReceipt):

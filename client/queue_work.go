@@ -148,7 +148,6 @@ type worker struct {
 	beginShutdown                   context.CancelFunc
 
 	failures        failureStreak
-	lacksPeek       bool
 	recreatedTopics []string // as of the last warning
 
 	mu       sync.Mutex
@@ -230,17 +229,11 @@ func (w *worker) run(ctx context.Context) error {
 	return w.firstErr
 }
 
-// awaitRecord waits for a while, unless a record is available. The next Receive reports any error,
-// except that of an earlier release, which rejects such a peek.
+// awaitRecord waits for a while, unless a record is available. The next Receive reports any error.
 func (w *worker) awaitRecord() {
-	if w.lacksPeek {
-		return
-	}
-
 	req := &multiraftv1.ReceiveRequest{Group: w.queue, Peek: true, WaitMs: uint32(peekWait.Milliseconds())}
 	w.peekTurns.run(w.active, w.queue, func() error {
 		_, err := w.queues.Receive(w.active, req)
-		w.lacksPeek = errors.Is(err, InvalidArgument)
 		return err
 	})
 }

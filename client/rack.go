@@ -39,8 +39,8 @@ const (
 // an up-to-date replica in that rack. While there is no such replica, they read from the leader.
 // They return the same records as without a rack. Producers always send to the leader.
 //
-// The rack has no effect if it is empty, or before cluster version 8. If no node is in the rack,
-// the Client logs one warning to Config.Logger.
+// The rack has no effect if it is empty. If no node is in the rack, the Client logs one warning
+// to Config.Logger.
 func OpenInRack(cfg Config, rack string) (*Client, error) {
 	if !utf8.ValidString(rack) {
 		return nil, fmt.Errorf("client: rack %q is not valid UTF-8", rack)
@@ -73,9 +73,7 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 	}
 
 	if len(racks) == 0 {
-		c.cfg.Logger.Warn(
-			"multiraftd: the nodes have no racks or run an older release; reading from the partition leaders",
-			"rack", c.rack)
+		c.cfg.Logger.Warn("multiraftd: the nodes have no racks; reading from the partition leaders", "rack", c.rack)
 		return
 	}
 

@@ -137,7 +137,6 @@ func (f *rackFixture) wantServingNodes(t *testing.T, want ...uint64) {
 func TestRackReaderUsesReplicaInRack(t *testing.T) {
 	for _, tt := range []struct {
 		name, rack  string
-		older       bool
 		wantSource  uint64
 		wantWarning string
 	}{
@@ -145,12 +144,10 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 		{name: "leader's rack", rack: "a", wantSource: 1},
 		{name: "follower's rack", rack: "c", wantSource: 3},
 		{name: "unknown rack", rack: "x", wantSource: 1, wantWarning: `rack=x known="a b c"`},
-		{name: "older release", rack: "c", older: true, wantSource: 1, wantWarning: "older release"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				f := newRackFixture(t, tt.rack)
-				f.cluster.SetPlainOnly(tt.older)
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
 				f.wantServingNodes(t, tt.wantSource)

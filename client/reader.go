@@ -120,8 +120,8 @@ type Reader struct {
 	nextOffset, endOffset, logStartOffset, highWatermark int64
 	// responseEndOffset is the end of the offset range that the latest read response covers. A
 	// response includes every record in its range, so the Reader can safely skip the offsets that
-	// it omits. Older nodes report no range. responseEndOffset is then 0, and an omitted offset is
-	// an error.
+	// it omits. If a response has no range, responseEndOffset is 0, and an omitted offset is an
+	// error.
 	responseEndOffset  int64
 	compactionProgress *multiraftv1.CompactionProgress
 

@@ -9,8 +9,7 @@ import (
 )
 
 // DescribeRegistry returns the port of the schema registry on the node that serves the call. If topic
-// is not empty, it also reports whether the topic has schemas. The response is nil if the node runs
-// release 0.5.0 or earlier.
+// is not empty, it also reports whether the topic has schemas.
 func (c *Client) DescribeRegistry(ctx context.Context, topic string) (*multiraftv1.DescribeRegistryResponse, error) {
 	var resp *multiraftv1.DescribeRegistryResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
@@ -22,8 +21,5 @@ func (c *Client) DescribeRegistry(ctx context.Context, topic string) (*multiraft
 			return err
 		},
 	})
-	if isUnknownMethod(err) {
-		return nil, nil
-	}
 	return resp, err
 }

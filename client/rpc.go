@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -219,7 +218,7 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	defer cancel()
 
 	if r.changesState {
-		err = c.clusterBinding.ensureClusterIDKnown(actx, conn)
+		err = c.clusterBinding.verifyCluster(actx, conn)
 	}
 	if err == nil {
 		err = r.call(actx, conn)
@@ -243,13 +242,7 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	}
 
 	if e.addrLacksClientAPI() {
-		node := "a node"
-		// A node that is too old to support consumer groups also returns "unknown service", so word
-		// the message to cover that case.
-		if strings.Contains(e.Message, "ConsumerService") {
-			node = "a node that supports consumer groups"
-		}
-		e.Message = fmt.Sprintf("%s is not the client address of %s: %s", addr, node, e.Message)
+		e.Message = fmt.Sprintf("%s is not the client address of a node: %s", addr, e.Message)
 	}
 
 	return e

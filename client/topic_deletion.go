@@ -18,7 +18,6 @@ import (
 // has the same name.
 //
 // [Client.UndeleteTopic] can restore the topic during the period set by [Client.KeepDeletedTopics].
-// Nodes of builds without undelete support delete the topic permanently.
 func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err error) {
 	id, _, err = c.DeleteTopicKept(ctx, name)
 	return id, err
@@ -51,7 +50,7 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 	}
 
 	list, listErr := c.ListDeletedTopics(ctx)
-	if listErr != nil { // earlier builds do not implement ListDeletedTopics
+	if listErr != nil {
 		return id, errors.Join(err, listErr)
 	}
 
@@ -107,8 +106,7 @@ func (c *rpcClient) deleteTopicByID(
 }
 
 // ListDeletedTopics lists the deleted topics that can still be undeleted. The response includes the
-// period for which deleted topics are kept. That period is 0 until the upgrade that adds undelete
-// support has been finalized.
+// period for which deleted topics are kept.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
@@ -38,42 +36,24 @@ func retentionFromProto(r *multiraftv1.Retention) Retention {
 	return Retention{Age: time.Duration(r.GetRetentionMs()) * time.Millisecond, Bytes: r.GetRetentionBytes()}
 }
 
-// CreateTopic creates a topic with unlimited retention. See [Client.CreateTopicWith].
+// CreateTopic creates a topic with the given partition count and replication factor and with
+// unlimited retention, and returns its ID. ready is false if some partition has no leader yet. All
+// retries use the same request ID, so [TopicExists] always means that a different call created the
+// topic. [Client.CreateTopicOf] has more options.
 func (c *Client) CreateTopic(
 	ctx context.Context, name string, partitions, replicas uint32,
 ) (id uint64, ready bool, err error) {
-	return c.CreateTopicWith(ctx, name, partitions, replicas, Retention{})
-}
-
-// CreateTopicWith creates a topic with the given partition count, replication factor and retention,
-// and returns its ID. ready is false if some partition has no leader yet. All retries use the same
-// request ID, so [TopicExists] always means that a different call created the topic.
-func (c *Client) CreateTopicWith(
-	ctx context.Context, name string, partitions, replicas uint32, retention Retention,
-) (id uint64, ready bool, err error) {
-	var requestID [RequestIDBytes]byte
-	if _, err := rand.Read(requestID[:]); err != nil {
-		return 0, false, fmt.Errorf("client: generate request ID: %w", err)
-	}
-	return c.CreateTopicAs(ctx, requestID, name, partitions, replicas, retention)
+	return c.CreateTopicOf(ctx, NewRequestID(), NewTopic{Name: name, Partitions: partitions, Replicas: replicas})
 }
 
 // RequestIDBytes is the length of the request ID that makes the creation of a topic idempotent; see
-// [Client.CreateTopicAs].
+// [Client.CreateTopicOf].
 const RequestIDBytes = 16
 
-// CreateTopicAs is like [Client.CreateTopicWith], but the caller supplies the request ID. If any
-// client has created a topic with that request ID and the topic still exists, CreateTopicAs returns
-// that topic instead of creating one.
-func (c *Client) CreateTopicAs(
-	ctx context.Context, requestID [RequestIDBytes]byte, name string, partitions, replicas uint32, retention Retention,
-) (id uint64, ready bool, err error) {
-	return c.CreateTopicOf(ctx, requestID, NewTopic{
-		Name:       name,
-		Partitions: partitions,
-		Replicas:   replicas,
-		Retention:  retention,
-	})
+// NewRequestID returns a random request ID for [Client.CreateTopicOf].
+func NewRequestID() (id [RequestIDBytes]byte) {
+	rand.Read(id[:]) // never fails
+	return id
 }
 
 // NewTopic describes a topic for [Client.CreateTopicOf] to create.
@@ -82,24 +62,16 @@ type NewTopic struct {
 	Partitions, Replicas uint32
 	Retention            Retention
 	// Settings holds Kafka topic configs by name; docs/kafka.md lists the supported ones. The call
-	// fails with [InvalidArgument] for an unsupported config, and with [UpgradeIncomplete] if the
-	// cluster version does not support topic configs. Nodes of multiraftd's first release silently
-	// ignore this field, so check the result with [Client.Describe].
+	// fails with [InvalidArgument] for an unsupported config.
 	Settings map[string]string
 	// FirstOffsets holds the offset of the first record of each partition. If it is nil, all
-	// partitions start at 0. The call fails with [UpgradeIncomplete] if the cluster version does
-	// not support start offsets, and with [ErrFirstOffsets] if the topic was created with different
-	// ones.
+	// partitions start at 0. The call fails with [ErrFirstOffsets] if the topic was created with
+	// different ones.
 	FirstOffsets []int64
 	// Compacting selects whether the topic is compacted by key.
 	//
-	// If it is nil, the topic is compacted if its cleanup.policy includes compact and the cluster
-	// version supports compaction.
-	//
-	// If it is true, the policy must include compact, and the caller needs permission to describe
-	// the topic. The call fails with [UpgradeIncomplete] if the cluster does not support
-	// compaction. If the node runs an earlier release, that error comes after the topic has been
-	// created, so the topic then exists without compaction.
+	// If it is nil, the topic is compacted if its cleanup.policy includes compact. If it is true,
+	// the policy must include compact.
 	Compacting *bool
 }
 
@@ -142,8 +114,10 @@ func offsetOrZero(offsets []int64, i int) int64 {
 	return offsets[i]
 }
 
-// CreateTopicOf is like [Client.CreateTopicAs], but can also set topic configs, start offsets and
-// compaction.
+// CreateTopicOf is like [Client.CreateTopic], but can also set retention, topic configs, start
+// offsets and compaction. If any client has created a topic with requestID and the topic still
+// exists, CreateTopicOf returns that topic instead of creating one. [NewRequestID] returns an
+// unused ID.
 func (c *Client) CreateTopicOf(
 	ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic,
 ) (id uint64, ready bool, err error) {
@@ -161,45 +135,7 @@ func (c *Client) CreateTopicOf(
 	if err == nil {
 		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
-	if err == nil && req.GetCompacting() {
-		err = c.rpcClient.checkTopicIsCompacted(ctx, t.Name, resp.GetTopicId())
-	}
 	return resp.GetTopicId(), resp.GetReady(), err
-}
-
-// checkTopicIsCompacted returns an error unless a topic that was just created is compacted. It
-// looks the topic up by ID, because a node with stale metadata may know a deleted topic of the same
-// name.
-func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id uint64) error {
-	req := &multiraftv1.DescribeRequest{
-		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: id},
-		Partitions: []uint32{0},
-	}
-	var desc *multiraftv1.DescribeResponse
-
-	err := c.callWithRetries(ctx, unaryRequest{
-		operationName:  "check that the new topic " + name + " is compacted",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
-			return err
-		},
-	})
-	if err != nil {
-		return wrapAsUnknownOutcome("create topic "+name, "the topic was created, but may not be compacted", err)
-	}
-	if !desc.GetCompacting() {
-		return olderReleaseError("create topic "+name, "the topic was created without compaction", "log compaction")
-	}
-	return nil
-}
-
-// olderReleaseError returns the error to report when a node has ignored a request field because the
-// node runs an earlier release.
-func olderReleaseError(op, outcome, feature string) error {
-	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; "+
-			"upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
 }
 
 // RetentionChange holds the new [Retention] limits for [Client.AlterTopic]. A nil field leaves that
@@ -231,28 +167,11 @@ type TopicChange struct {
 }
 
 // AlterTopicWith changes a topic's retention, Kafka topic configs and compaction atomically, and
-// returns the values now in effect. The error is [InvalidArgument] for an unsupported config, and
-// [UpgradeIncomplete] if the cluster does not support a change.
-//
-// A node of an earlier release may apply only the changes that it supports. The call then fails
-// although some changes have taken effect.
+// returns the values now in effect. The error is [InvalidArgument] for an unsupported config.
 func (c *Client) AlterTopicWith(
 	ctx context.Context, name string, change TopicChange,
 ) (*multiraftv1.AlterTopicResponse, error) {
 	_, resp, err := c.alterTopic(ctx, name, &change)
-	// A node of an earlier release may know none of the request's fields. It then rejects the
-	// request as empty, with a message that starts with "retention_ms: ".
-	e, ok := errors.AsType[*Error](err)
-	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") &&
-		change.Retention == RetentionChange{}
-	switch op := "alter topic " + name; {
-	case rejectedAsEmpty && len(change.Settings)+len(change.ResetSettings) > 0,
-		err == nil && len(change.Settings) > 0 && len(resp.GetSettings()) == 0:
-		return nil, olderReleaseError(op, "the settings were not changed", "topic settings")
-	case rejectedAsEmpty && change.Compacting != nil,
-		err == nil && change.Compacting != nil && *change.Compacting != resp.GetCompacting():
-		return nil, olderReleaseError(op, "compaction was not changed", "log compaction")
-	}
 	return resp, err
 }
 
@@ -261,9 +180,7 @@ func (c *Client) AlterTopicWith(
 //
 // Turning compaction on requires a cleanup.policy that includes compact. If a topic got that policy
 // before the cluster supported compaction, it keeps all its records until compaction is turned on.
-//
-// The error is [UpgradeIncomplete] if the cluster does not support compaction. See
-// docs/compaction.md.
+// See docs/compaction.md.
 func (c *Client) SetCompaction(ctx context.Context, name string, on bool) error {
 	_, err := c.AlterTopicWith(ctx, name, TopicChange{Compacting: &on})
 	return err
@@ -301,8 +218,7 @@ func (c *Client) alterTopic(
 }
 
 // AlterReplicas changes a topic's replication factor. The cluster adds or removes replicas in the
-// background; use [Client.Describe] to follow the progress. The error is [UpgradeIncomplete] if the
-// cluster version does not support the change.
+// background; use [Client.Describe] to follow the progress.
 //
 // A partition move can leave a partition with more or fewer replicas than its topic specifies. To
 // correct that, call AlterReplicas with the topic's current replication factor.
@@ -324,7 +240,6 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 
 // AddPartitions increases a topic's partition count to a total of n. Partitions cannot be removed,
 // and passing the current count has no effect. ready reports whether all partitions have a leader.
-// The error is [UpgradeIncomplete] if the cluster version does not support the change.
 //
 // Adding partitions changes which partition a key maps to. If you need per-key ordering across the
 // change, create a new topic instead.

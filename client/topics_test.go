@@ -14,7 +14,9 @@ func TestTopicRetentionCreateAndAlter(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		_, c := startCluster(t, 2)
 		ctx := testContext(t)
-		id, _, err := c.CreateTopicWith(ctx, "t", 1, 1, Retention{Age: time.Hour, Bytes: 1 << 30})
+		id, _, err := c.CreateTopicOf(ctx, NewRequestID(), NewTopic{
+			Name: "t", Partitions: 1, Replicas: 1, Retention: Retention{Age: time.Hour, Bytes: 1 << 30},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +180,7 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 }
 
 func TestCreateTopicChecksFirstOffsets(t *testing.T) {
-	cluster, c := startCluster(t, 1)
+	_, c := startCluster(t, 1)
 	ctx := testContext(t)
 	create := func(request byte, offsets ...int64) error {
 		_, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{request}, NewTopic{
@@ -203,57 +205,4 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 		t.Errorf("CreateTopicOf(same request ID, no FirstOffsets) = %v, want ErrFirstOffsets", err)
 	}
 
-	cluster.SetPlainOnly(true) // simulate old nodes that ignore FirstOffsets
-	if err := create(2, 0, 7); !errors.Is(err, ErrFirstOffsets) {
-		t.Errorf("CreateTopicOf(FirstOffsets [0 7]) on an old node = %v, want ErrFirstOffsets", err)
-	}
-	if err := create(3, 0, 0); err != nil {
-		t.Errorf("CreateTopicOf(FirstOffsets [0 0]) on an old node = %v, want nil", err)
-	}
-}
-
-// Changing a topic's configs or compaction must fail against a node of an earlier release, which
-// ignores those request fields. If the request has no other field, the node rejects it as empty.
-// Otherwise the node reports success, and the client must detect that the fields were ignored.
-func TestTopicChangesFailOnOlderRelease(t *testing.T) {
-	t.Parallel()
-	cluster, c := startCluster(t, 1)
-	cluster.SetPlainOnly(true)
-	ctx := testContext(t)
-	compact := map[string]string{"cleanup.policy": "compact"}
-	retention := RetentionChange{Bytes: new(int64(5))}
-
-	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{
-		Name:       "t",
-		Partitions: 1,
-		Replicas:   1,
-		Settings:   compact,
-		Compacting: new(true),
-	}); !errors.Is(err, UpgradeIncomplete) {
-		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
-	}
-
-	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{
-		Name:       "u",
-		Partitions: 1,
-		Replicas:   1,
-		Compacting: new(false),
-	}); err != nil {
-		t.Errorf("CreateTopicOf(no compaction) on an old node = %v, want nil", err)
-	}
-
-	if err := c.SetCompaction(ctx, "t", true); !errors.Is(err, UpgradeIncomplete) {
-		t.Errorf("SetCompaction: got %v, want UpgradeIncomplete", err)
-	}
-
-	for i, change := range []TopicChange{
-		{Settings: compact},
-		{ResetSettings: []string{"segment.ms"}},
-		{Retention: retention, Settings: compact},
-		{Retention: retention, Compacting: new(true)},
-	} {
-		if _, err := c.AlterTopicWith(ctx, "t", change); !errors.Is(err, UpgradeIncomplete) {
-			t.Errorf("AlterTopicWith(change %d) on an old node = %v, want UpgradeIncomplete", i, err)
-		}
-	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -75,8 +74,6 @@ type Transactor struct {
 // the ID across restarts. ctx limits only this call.
 //
 // Until it is closed or garbage collected, even an idle Transactor keeps the ID from expiring.
-//
-// NewTransactor fails with [UpgradeIncomplete] before cluster version 8.
 func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorConfig) (*Transactor, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -84,14 +81,7 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 
 	setDefault(&cfg.Timeout, time.Minute)
 	t := &Transactor{client: c, id: id, cfg: cfg, semaphore: make(chan struct{}, 1), producers: map[string]*Producer{}}
-	err := t.initProducer(ctx)
-	if e, ok := errors.AsType[*Error](err); ok && e.addrLacksClientAPI() {
-		return nil, &Error{Op: e.Op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
-			Message: "no node at the client's addresses supports transactions; " +
-				"upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
-	}
-
-	if err != nil {
+	if err := t.initProducer(ctx); err != nil {
 		return nil, err
 	}
 

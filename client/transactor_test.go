@@ -7,16 +7,6 @@ import (
 	"time"
 )
 
-// NewTransactor must fail against a node of an earlier release, which has no TransactionService.
-// The in-memory cluster has none either, so it stands in for such a node.
-func TestNewTransactorFailsOnOldServer(t *testing.T) {
-	t.Parallel()
-	_, c := startCluster(t, 2)
-	if _, err := c.NewTransactor(testContext(t), "id", TransactorConfig{}); !errors.Is(err, UpgradeIncomplete) {
-		t.Errorf("NewTransactor() on an old node = %v, want UpgradeIncomplete", err)
-	}
-}
-
 func TestTransactorConfigValidate(t *testing.T) {
 	t.Parallel()
 	for _, cfg := range []TransactorConfig{

@@ -14,10 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -114,9 +115,12 @@ func planACLs(ctx context.Context, c *clusters.Pair) (*ACLResult, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := clusterversion.Check(local.GetVersion(), client.UpgradeIncomplete); err != nil {
+		return nil, err
+	}
 
 	scramUsers, scramErr := c.Source.ListSCRAMUsers(ctx)
-	result := convertACLs(resources, scramUsers, raftcore.Version(local.GetVersion()))
+	result := convertACLs(resources, scramUsers)
 	result.HasAuthorizer = hasAuthorizer
 	if scramErr != nil {
 		result.addNote("users", "list the source's SCRAM users: "+scramErr.Error(), "compare the users by hand")
@@ -126,27 +130,19 @@ func planACLs(ctx context.Context, c *clusters.Pair) (*ACLResult, error) {
 	return result, nil
 }
 
-// convertACLs converts the source's ACLs for a cluster at the given version.
-func convertACLs(
-	resources []kmsg.DescribeACLsResponseResource, scramUsers []string, version raftcore.Version,
-) *ACLResult {
+func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []string) *ACLResult {
 	result := &ACLResult{ACLs: []string{}, MissingUsers: []string{}, Findings: newFindings(), users: map[string]bool{}}
 	for _, name := range scramUsers {
 		result.users[name] = true
 	}
 
-	principals := newPrincipalMap(resources, scramUsers, version)
-	translated := map[string]string{}
 	for _, resource := range resources {
 		for _, entry := range resource.ACLs {
-			rule, err := convertACL(resource, entry, principals)
+			rule, err := convertACL(resource, entry)
 			subject := fmt.Sprintf("ACL %v %s %v on %v %s",
 				entry.PermissionType, entry.Principal, entry.Operation, resource.ResourceType, resource.ResourceName)
 
 			switch {
-			case err == nil && rule.Principal != entry.Principal:
-				result.rules = append(result.rules, rule)
-				translated[entry.Principal] = rule.Principal
 			case err == nil:
 				result.rules = append(result.rules, rule)
 				if user, ok := passwordUserOf(rule.Principal); ok {
@@ -163,19 +159,13 @@ func convertACLs(
 		}
 	}
 
-	for _, principal := range slices.Sorted(maps.Keys(translated)) {
-		result.addNote("principal "+principal,
-			"becomes "+translated[principal]+", which matches every certificate and user with that name",
-			"make sure that no other client has that name")
-	}
-
 	noteGroups(result)
 
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortFunc(result.rules, func(a, b acl.Rule) int {
 		return cmp.Or(rank[a.Deny]-rank[b.Deny], cmp.Compare(a.String(), b.String()))
 	})
-	result.rules = slices.Compact(result.rules) // several distinguished names can have one common name
+	result.rules = slices.Compact(result.rules) // several spellings can normalize to one ACL
 	for _, r := range result.rules {
 		result.ACLs = append(result.ACLs, r.String())
 	}
@@ -206,9 +196,10 @@ func withoutInternalPrefix(err error) error {
 }
 
 func convertACL(
-	resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL, principals principalMap,
+	resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL,
 ) (r acl.Rule, err error) {
 	r = acl.Rule{
+		Principal: e.Principal,
 		Host:      e.Host,
 		Operation: acl.Operation(e.Operation),
 		Deny:      e.PermissionType != kmsg.ACLPermissionTypeAllow,
@@ -218,7 +209,7 @@ func convertACL(
 		},
 	}
 
-	r.Principal, err = principals.translate(e.Principal, r.Deny)
+	err = checkDistinguishedName(r.Principal)
 	switch {
 	case err != nil:
 		return r, err
@@ -229,9 +220,6 @@ func convertACL(
 	}
 
 	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
-		return r, err
-	}
-	if err := metadata.CheckPrincipalSupported(r.Principal, principals.version); err != nil {
 		return r, err
 	}
 	return metadata.NormalizeNewRule(r)

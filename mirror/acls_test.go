@@ -5,12 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -101,77 +99,5 @@ func TestCopyACLsKeepsGroupsAndCertificates(t *testing.T) {
 		testkit.Must(t, err)
 		wantFinding(t, result.Notes, `"Group:payments"] are not copied`)
 		wantFinding(t, checked.Notes, `"Group:payments"] are not copied`)
-	})
-}
-
-func TestConvertACLsBeforeVersion11(t *testing.T) {
-	result := convertACLs([]kmsg.DescribeACLsResponseResource{
-		topicACL("orders", "User:CN=billing", kmsg.ACLPermissionTypeAllow),
-		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeAllow),
-		topicACL("orders", "Group:CN=guests", kmsg.ACLPermissionTypeDeny),
-	}, nil, raftcore.Version10)
-
-	wantFinding(t, result.Notes, "becomes User:billing")
-	wantFinding(t, result.Notes, "omitted: cluster version 10 does not support")
-	wantFinding(t, result.Problems, "cannot be represented: cluster version 10 does not support")
-	if len(result.rules) != 1 || len(result.users) > 0 {
-		t.Errorf("convertACLs() = %+v, want one ACL, and no user that needs a password", result)
-	}
-}
-
-func TestConvertACLsMapsCommonNames(t *testing.T) {
-	const allow, deny = kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
-	for _, tc := range []struct {
-		permission kmsg.ACLPermissionType
-		names      []string
-		want       string // the resulting principals
-	}{
-		{allow, []string{"CN=billing"}, "User:billing"},
-		{allow, []string{`CN=Shop\, Inc.`}, "User:Shop, Inc."},
-		{allow, []string{"CN=billing,O=shop"}, ""},
-		{allow, []string{"CN=billing", "CN=billing,O=shop"}, ""},
-		{allow, []string{"CN=billing", "billing"}, "User:billing"},
-		{allow, []string{"CN=scram"}, ""},
-		{allow, []string{"CN=*", "CN=ANONYMOUS", "CN=", "cn=billing", "CN=billing,", "O=shop"}, ""},
-		{deny, []string{"CN=guest,O=a", "1.2.840.113549.1.9.1=#1601,OU=b+CN=guest"}, "User:guest"},
-		{deny, []string{"CN=scram"}, "User:scram"},
-		{deny, []string{"CN=a,CN=b", `CN=\C3\A9`, "CN=#0c0161", `CN="a"`, "CN=*", `O=a\,CN=b`}, ""},
-	} {
-		resource := kmsg.DescribeACLsResponseResource{
-			ResourceType:        kmsg.ACLResourceTypeTopic,
-			ResourceName:        "orders",
-			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		}
-		for _, name := range tc.names {
-			resource.ACLs = append(resource.ACLs, kmsg.DescribeACLsResponseResourceACL{
-				Principal: "User:" + name, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: tc.permission,
-			})
-		}
-
-		result := convertACLs([]kmsg.DescribeACLsResponseResource{resource}, []string{"scram"}, raftcore.Version10)
-		var got []string
-		for _, r := range result.rules {
-			got = append(got, r.Principal)
-		}
-
-		if strings.Join(got, " ") != tc.want {
-			t.Errorf("convertACLs(%v %q) = %q, want %q", tc.permission, tc.names, got, tc.want)
-		}
-		if lost := len(tc.names) - len(got); tc.permission == allow && result.Omitted != lost ||
-			tc.permission == deny && tc.want == "" && len(result.Problems) != lost {
-			t.Errorf("convertACLs(%v %q) = %+v, want a finding for each lost ACL", tc.permission, tc.names, result)
-		}
-	}
-}
-
-// FuzzCommonName checks that a name survives the escaping of RFC 2253, whatever follows it.
-func FuzzCommonName(f *testing.F) {
-	f.Add(`a,CN=b\`, "O=shop")
-	f.Fuzz(func(t *testing.T, name, rest string) {
-		escaped := strings.NewReplacer(`\`, `\\`, `,`, `\,`, `+`, `\+`, `"`, `\"`, `#`, `\#`).Replace(name)
-		got, isWholeName, ok := commonNameOf("User:CN=" + escaped + "," + rest)
-		if ok && (got != name || isWholeName) {
-			t.Fatalf("commonNameOf(%q, %q) = %q, %t, want the same name as a part", escaped, rest, got, isWholeName)
-		}
 	})
 }

@@ -47,7 +47,7 @@ func (r *rollback) prepare(ctx context.Context, t *backTopic) error {
 func (r *rollback) recordReturn(ctx context.Context) error {
 	req := &multiraftv1.PromoteMirrorsRequest{Returned: true}
 	for _, t := range r.topics {
-		if t.GetPromotedMs() > 0 { // an earlier cluster version cannot store the return
+		if t.GetPromotedMs() > 0 { // a promotion before cluster version 10 stored no time
 			req.Cuts = append(req.Cuts, &multiraftv1.MirrorCut{TopicId: t.GetTopicId()})
 		}
 	}

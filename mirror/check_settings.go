@@ -94,9 +94,6 @@ func reviewSettings(
 				"if the topic validates schemas, register them under that strategy's subject, or turn the "+
 					"validation off after the promotion")
 		case d.Source != kmsg.ConfigSourceDynamicTopicConfig:
-		case schemarules.IsSetting(d.Name) && !clusters.CopiesSchemaSettings(cluster):
-			f.addNote(subject, text+" is omitted until this cluster's upgrade is finalized",
-				"run mrctl cluster finalize before you promote the topic")
 		case !isKnown, s.Support == settings.Unsupported && *d.Value != s.Default(settings.TopicProperties{}):
 			f.addNote(subject, text+" is not supported, and is omitted", "make sure that you do not depend on it")
 		case d.Name == topicsetting.RemoteStorageEnable && *d.Value == "true":

@@ -36,13 +36,6 @@ func TestCheckSeparatesProblemsFromNotes(t *testing.T) {
 	})
 }
 
-func TestCheckNotesValidationBeforeFinalize(t *testing.T) {
-	f := reviewSettings("topic", []kmsg.DescribeConfigsResponseResourceConfig{
-		{Name: "confluent.value.schema.validation", Value: new("true"), Source: kmsg.ConfigSourceDynamicTopicConfig},
-	}, &multiraftv1.ListMirrorsResponse{RecordBytesMax: 1 << 20, DefaultReplicas: 3, ClusterVersion: 10})
-	wantFinding(t, f.Notes, "until this cluster's upgrade is finalized")
-}
-
 func TestCheckReviewsSettings(t *testing.T) {
 	cluster := &multiraftv1.ListMirrorsResponse{RecordBytesMax: 1 << 20, DefaultReplicas: 3, ClusterVersion: 11}
 	for _, c := range []struct {

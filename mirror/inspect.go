@@ -16,10 +16,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// retentionMargin is how long consumers must have before retention deletes a copied record, in a
-// cluster that cannot hold retention.
-const retentionMargin = 24 * time.Hour
-
 // inspector reads fresh facts for safety.Assess from both clusters. It changes neither. Between its
 // inspections, it remembers which partitions were written and which have been compared.
 type inspector struct {
@@ -159,10 +155,6 @@ func (in *inspector) readLocalTopic(
 		p, info := &t.partitions()[i], desc.GetPartitions()[i]
 		p.HasLog, p.Start, p.End = true, info.GetLogStart(), info.GetHighWatermark()
 	}
-
-	oldestAge := time.Since(time.UnixMilli(t.GetStartMs())) + retentionMargin
-	t.MayExpire = !clusters.SupportsRepair(cluster) &&
-		(desc.GetRetentionBytes() > 0 || desc.GetRetentionMs() > 0 && desc.GetRetentionMs() < oldestAge.Milliseconds())
 	return nil
 }
 
@@ -302,10 +294,8 @@ func (r *inspection) risks() safety.Risks {
 	for _, t := range r.topics {
 		all = append(all, safety.Assess(t.MirroredTopic, &t.Observation)...)
 
-		// Only the copier knows why it is behind. Before cluster version 10, it also cannot record a
-		// compacted gap.
-		mayHideGap := !clusters.SupportsRepair(r.mirrors) && t.DeleteRetentionMs != nil
-		if t.lag() == 0 && !mayHideGap || t.GetPromoted() || t.Errors.Worst() >= safety.Blocker {
+		// Only the copier knows why it is behind.
+		if t.lag() == 0 || t.GetPromoted() || t.Errors.Worst() >= safety.Blocker {
 			continue
 		}
 

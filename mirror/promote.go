@@ -97,10 +97,7 @@ func ForcePromoteWithSource(ctx context.Context, c *clusters.Pair, cfg PromoteCo
 // ForcePromote promotes whatever has arrived, without contacting the source. The obstacles come from
 // the copier's last reports.
 func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) (*Promotion, error) {
-	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
-	defer cancel()
-
-	mirrors, err := local.Mirrors().List(listCtx)
+	mirrors, err := clusters.ListMirrors(ctx, local)
 	if err != nil {
 		return nil, err
 	}

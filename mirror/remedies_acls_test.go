@@ -12,7 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -85,25 +84,13 @@ func TestACLLimitFixWorks(t *testing.T) {
 	for _, name := range numbered("orders-", metadata.RulesMax+1) {
 		literal = append(literal, topicACL(name, "User:shop", kmsg.ACLPermissionTypeAllow))
 	}
-	wantFinding(t, convertACLs(literal, nil, raftcore.Version11).Problems, "combine ACLs at the source, with prefixes")
+	wantFinding(t, convertACLs(literal, nil).Problems, "combine ACLs at the source, with prefixes")
 
 	prefixed := topicACL("orders-", "User:shop", kmsg.ACLPermissionTypeAllow)
 	prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
-	got := convertACLs([]kmsg.DescribeACLsResponseResource{prefixed}, nil, raftcore.Version11)
+	got := convertACLs([]kmsg.DescribeACLsResponseResource{prefixed}, nil)
 	if len(got.Problems) > 0 || len(got.rules) != 1 || !got.rules[0].Prefixed {
 		t.Errorf("convertACLs(a prefix) = %+v, want one prefixed ACL and no problem", got)
-	}
-}
-
-// Distinguished names with the same common name become one ACL, and count once towards the limit.
-func TestACLLimitCountsMergedACLs(t *testing.T) {
-	var resources []kmsg.DescribeACLsResponseResource
-	for _, principal := range numbered("User:CN=guest,OU=", metadata.RulesMax+1) {
-		resources = append(resources, topicACL("orders", principal, kmsg.ACLPermissionTypeDeny))
-	}
-
-	if got := convertACLs(resources, nil, raftcore.Version10); len(got.Problems) > 0 || len(got.rules) != 1 {
-		t.Errorf("convertACLs() = %d ACLs and %v, want one ACL and no problem", len(got.rules), got.Problems)
 	}
 }
 
@@ -112,7 +99,7 @@ func TestACLMessagesHaveNoInternalPrefix(t *testing.T) {
 	result := convertACLs([]kmsg.DescribeACLsResponseResource{
 		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeAllow),
 		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeDeny),
-	}, nil, raftcore.Version11)
+	}, nil)
 
 	wantFinding(t, result.Notes, "omitted: "+reason)
 	wantFinding(t, result.Problems, "cannot be represented: "+reason)

@@ -143,13 +143,6 @@ var remedyCases = map[string]func(s *scene){
 		s.deleteHere()
 		s.here.awaitNoProblem()
 	},
-	"CopyAgain": func(s *scene) {
-		s.reportVersion9()
-		s.missTombstone()
-		s.wantAdvice(safety.CopyAgain)
-		s.deleteHere()
-		s.finish()
-	},
 	"RaiseTombstoneRetention": func(s *scene) {
 		end := s.old.beginTransaction("orders", "delays the copy")
 		s.old.configureOrders(eagerCompaction(20_000))
@@ -336,10 +329,8 @@ var remedyCases = map[string]func(s *scene){
 		s.here.wantCommitted("billing", 1)
 	},
 	"Finalize": func(s *scene) {
-		s.old.configureOrders(map[string]string{"retention.bytes": "1000000"})
-		s.old.commit("billing", 1)
 		finalize := s.reportVersion9()
-		s.wantRefusal("could lose unread records", safety.Finalize.For("orders"))
+		s.wantRefusal("the cluster has version 9", "mrctl cluster finalize")
 		finalize()
 		s.finish()
 	},

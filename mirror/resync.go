@@ -97,8 +97,6 @@ func (r *resync) describeClusters(ctx context.Context) (err error) {
 
 	r.sourceTopic = r.meta.Topics[r.cfg.Topic]
 	switch {
-	case !clusters.SupportsRepair(r.mirrors):
-		return fmt.Errorf("the command needs cluster version 10: %w", client.UpgradeIncomplete)
 	case r.sourceTopic == nil:
 		return errors.New("the source has no such topic, or the user may not describe it")
 	case r.sourceTopic.Err != nil:

@@ -177,9 +177,11 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 					a.configureNode = func(c *Config) { c.RecordBytesMax = most }
 				})
 
-				_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
+				_, ready, err := l.client.CreateTopicOf(l.ctx, client.NewRequestID(), client.NewTopic{
+					Name: "t", Partitions: 1, Replicas: 3, Retention: client.Retention{Bytes: 2 * appendBytesMax},
+				})
 				if err != nil || !ready {
-					t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
+					t.Fatalf("CreateTopicOf() = ready %v, %v, want a ready topic", ready, err)
 				}
 
 				g := l.raftGroupOf("t")

@@ -27,9 +27,11 @@ import (
 // partition.
 func (m *metricsFixture) createTopic(name string, partitions uint32, keep client.Retention) raftcore.GroupID {
 	m.t.Helper()
-	_, ready, err := m.client.CreateTopicWith(m.ctx, name, partitions, 3, keep)
+	_, ready, err := m.client.CreateTopicOf(m.ctx, client.NewRequestID(), client.NewTopic{
+		Name: name, Partitions: partitions, Replicas: 3, Retention: keep,
+	})
 	if err != nil || !ready {
-		m.t.Fatalf("CreateTopicWith(%q) = ready %v, %v, want a ready topic", name, ready, err)
+		m.t.Fatalf("CreateTopicOf(%q) = ready %v, %v, want a ready topic", name, ready, err)
 	}
 	return m.raftGroupOf(name)
 }

@@ -154,7 +154,9 @@ func TestRegistryWithStaleMetadata(t *testing.T) {
 
 		beforeMirror := f.withFaults(freeze)
 		source := &multiraftv1.MirrorSource{ClusterId: "source", TopicId: make([]byte, 16)}
-		must(t, f.admin.Mirrors().Start(t.Context(), f.topicID(), source))
+		must(t, f.admin.Mirrors().StartWith(t.Context(), &multiraftv1.StartMirrorRequest{
+			TopicId: f.topicID(), Source: source,
+		}))
 		beforeMirror.run(`GET /schemas/ids/1 => 503 is a mirror`)
 	})
 }

@@ -107,7 +107,9 @@ func TestRegistryOnMirroredTopic(t *testing.T) {
 			last = f.through(1).registerAbove(fmt.Sprint("new", end), last+1000)
 
 			testkit.AdvanceClock(t, time.Second)
-			must(t, mirrors.Start(ctx, f.topicID(), source))
+			must(t, mirrors.StartWith(ctx, &multiraftv1.StartMirrorRequest{
+				TopicId: f.topicID(), Source: source,
+			}))
 		}
 	})
 }

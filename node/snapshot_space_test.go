@@ -77,7 +77,9 @@ func withHalfFullCluster(t *testing.T, test func(*testing.T, *halfFullCluster)) 
 			}
 		})
 
-		_, _, err := c.client.CreateTopicWith(c.ctx, "t", 1, 3, client.Retention{Bytes: halfFullDiskBytes / 2})
+		_, _, err := c.client.CreateTopicOf(c.ctx, client.NewRequestID(), client.NewTopic{
+			Name: "t", Partitions: 1, Replicas: 3, Retention: client.Retention{Bytes: halfFullDiskBytes / 2},
+		})
 		must(t, err)
 		c.group = c.raftGroupOf("t")
 		c.appendRecords("t", 0, halfFullRecords, halfFullRecordBytes)

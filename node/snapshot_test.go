@@ -171,9 +171,11 @@ func (a *proxiedCluster) appendRecords(topic string, first, last, bytes int) {
 func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.GroupID, records int) {
 	a.t.Helper()
 	const recordBytes, total = 64 << 10, 400
-	_, ready, err := a.client.CreateTopicWith(a.ctx, topic, 1, 3, client.Retention{Bytes: 12 << 20})
+	_, ready, err := a.client.CreateTopicOf(a.ctx, client.NewRequestID(), client.NewTopic{
+		Name: topic, Partitions: 1, Replicas: 3, Retention: client.Retention{Bytes: 12 << 20},
+	})
 	if err != nil || !ready {
-		a.t.Fatalf("CreateTopicWith(%q) = ready %v, %v, want a ready topic", topic, ready, err)
+		a.t.Fatalf("CreateTopicOf(%q) = ready %v, %v, want a ready topic", topic, ready, err)
 	}
 
 	g = a.raftGroupOf(topic)

@@ -11,9 +11,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// usersMinClusterVersion is the first cluster version that supports users and ACLs.
-const usersMinClusterVersion = 5
-
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax           = 100_000
@@ -34,7 +31,7 @@ type Access struct {
 	// ClientQuotas holds all limits except the byte rates in Quota and in Users.
 	ClientQuotas []ClientQuota `json:"client_quotas,omitempty"`
 	// DistinguishedNames reports whether the cluster applied some of the ACLs to certificates by their
-	// distinguished names. A cluster below version 11 stores such ACLs, but ignores them.
+	// distinguished names. A cluster below version 11 stored such ACLs, but ignored them.
 	DistinguishedNames bool `json:"distinguished_names,omitempty"`
 }
 
@@ -128,7 +125,7 @@ func (a *Access) validate() error {
 
 // readUsersAndACLs adds the cluster's users, ACLs and quotas to m, if it has any.
 func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
-	if b.options.NoUsers || b.clusterVersion < usersMinClusterVersion {
+	if b.options.NoUsers {
 		return nil
 	}
 
@@ -196,8 +193,7 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		})
 	}
 
-	a.DistinguishedNames = users.GetVersion() >= distinguishedNameMinClusterVersion &&
-		slices.ContainsFunc(a.Rules, Rule.mayNameCertificate)
+	a.DistinguishedNames = slices.ContainsFunc(a.Rules, Rule.mayNameCertificate)
 	return a
 }
 
@@ -278,10 +274,6 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 				"use --users add to add the missing ones from the backup")
 		}
 		return nil
-	}
-
-	if err := a.checkSupported(existing.GetVersion()); err != nil {
-		return fmt.Errorf("cannot restore users and ACLs: %w", err)
 	}
 
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
@@ -470,8 +462,7 @@ func (r *restoreRun) reportRestoredUsersAndACLs(
 		r.options.Note("these users were restored without a password and need a client certificate or a new password " +
 			"(mrctl user password NAME): " + formatTruncatedList(withoutKeys))
 	}
-	if !a.DistinguishedNames && existing.GetVersion() >= distinguishedNameMinClusterVersion &&
-		slices.ContainsFunc(a.Rules, Rule.mayNameCertificate) {
+	if !a.DistinguishedNames && slices.ContainsFunc(a.Rules, Rule.mayNameCertificate) {
 		r.options.Note("ACLs for distinguished names, such as User:CN=NAME, apply to certificates in this cluster, " +
 			"but may have had no effect in the backed-up one; to review them, run: mrctl acl list")
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -150,7 +151,6 @@ type backupRun struct {
 	// Whether the state at each backup run is kept, so that it can be restored.
 	hasRestorePoints bool
 
-	clusterVersion     uint32
 	committedOffsets   committedOffsetSnapshot
 	queuesByTopic      map[uint64][]Queue
 	restorePointTopics []Topic // topics of the restore point that this run creates
@@ -204,7 +204,7 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 // storeManifest stores the files that describe the backup, and manifest.json last. maybeStored is
 // as for commitManifest.
 func (b *backupRun) storeManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
-	content, err := b.encodeManifest(ctx, m)
+	content, err := b.destination.storeIndex(ctx, m)
 	if err != nil {
 		return false, err
 	}
@@ -271,10 +271,8 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	if b.oldManifest == nil {
 		expired = append(expired, unfinishedBackupFileName)
 	}
-	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() || m.hasIndex() {
-		expired = append(expired, b.destination.orphanedFiles(m)...)
-	}
 
+	expired = append(expired, b.destination.orphanedFiles(m)...)
 	expired = append(expired, b.obsoleteHistoryFiles(m)...)
 	err := b.destination.trackWriteIO(func() error {
 		var errs []error
@@ -312,11 +310,13 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
+	if err := clusterversion.Check(st.GetVersion(), client.UpgradeIncomplete); err != nil {
+		return nil, nil, fmt.Errorf("backup: %w", err)
+	}
 	if err := checkOutsideRemoteStorage(b.destination.Place, st.GetRemoteStorage()); err != nil {
 		return nil, nil, err
 	}
 
-	b.clusterVersion = st.GetVersion()
 	b.recoveryAtStart, b.knownRecoveries = st.GetRecovery(), st.GetPartitionRecoveries()
 	m, err := b.newManifest(st.GetClusterId())
 	if err != nil {

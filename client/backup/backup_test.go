@@ -301,8 +301,8 @@ func TestBackupRetriesIfRetentionDeletesRecords(t *testing.T) {
 		if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
 			t.Errorf("partition backed up during retention = %+v, want offsets [4, 16) in 1 segment", p)
 		}
-		if n := len(readAllFiles(t, dir)); n != 2 {
-			t.Errorf("backup has %d files, want 2 with none left from failed attempts", n)
+		if n := len(readAllFiles(t, dir)); n != 3 { // the manifest, the index and the segment
+			t.Errorf("backup has %d files, want 3 with none left from failed attempts", n)
 		}
 	})
 }

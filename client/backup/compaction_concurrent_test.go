@@ -65,7 +65,7 @@ func TestBackupKeepsKeysCompactedDuringCopy(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		from := newCompactedTopicFixture(t)
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		p := newInMemoryBackupLocation()
 		from.appendKeyedRecords(oneMiBRecord, "a=0", "b=0")
 		from.backUpWithInterruption(p, func() {
@@ -81,14 +81,14 @@ func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		from := newCompactedTopicFixture(t)
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		p := newInMemoryBackupLocation()
 		from.appendKeyedRecords("a=0 "+oneMiBRecord, "a large", "b=0")
 		from.backUpWithInterruption(p, from.compactAndExpireTombstones)
 		to.restoreFrom(p, time.Time{})
 		to.wantKeyedRecords("c", "4:b=0")
-		if len(p.files) != 2 {
-			t.Errorf("files after the restarted backup = %v, want 2 files", slices.Sorted(maps.Keys(p.files)))
+		if len(p.files) != 3 { // the manifest, the index and the segment
+			t.Errorf("files after the restarted backup = %v, want 3 files", slices.Sorted(maps.Keys(p.files)))
 		}
 	})
 }

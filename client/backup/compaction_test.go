@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,16 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// newClusterVersion8Fixture returns a fixture whose cluster supports compaction.
-func newClusterVersion8Fixture(t *testing.T) *fixture {
-	r := newFixture(t)
-	r.cluster.SetVersion(8)
-	return r
-}
-
 // newCompactedTopicFixture returns a fixture with the empty compacted topic "c".
 func newCompactedTopicFixture(t *testing.T) *fixture {
-	r := newClusterVersion8Fixture(t)
+	r := newFixture(t)
 	r.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
 	return r
 }
@@ -122,11 +116,11 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	m := mustVerifyLocation(t, p)
-	if m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
-		t.Errorf("manifest = %+v, want version 6 with 5 records and start offset 0", m)
+	if m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
+		t.Errorf("manifest = %+v, want 5 records and start offset 0", m)
 	}
 
-	to := newClusterVersion8Fixture(t)
+	to := newFixture(t)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
 		t.Errorf("first Restore() = %+v, want Records 5, WereThere 0", restored)
 	}
@@ -151,7 +145,7 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 func TestRestoreIsIdempotentAfterCompaction(t *testing.T) {
 	t.Parallel()
 	from := newCompactedTopicFixture(t)
-	to := newClusterVersion8Fixture(t)
+	to := newFixture(t)
 	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0", "a=1")
 	from.mustBackUpIncrementally(p, 0)
@@ -162,37 +156,13 @@ func TestRestoreIsIdempotentAfterCompaction(t *testing.T) {
 	}
 }
 
-func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
-	t.Parallel()
-	_, p := backUpTopicWithGaps(t)
-	to := newFixture(t)
-	to.cluster.SetVersion(7)
-
-	_, err := to.restoreWith(RestoreOptions{Place: p, NoSettings: true})
-	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
-
-	from := newCompactedTopicFixture(t)
-	withoutGaps := newInMemoryBackupLocation()
-	from.appendKeyedRecords("a=0")
-	from.mustBackUpIncrementally(withoutGaps, 0)
-	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
-	wantError(t, err, client.UpgradeIncomplete, "--no-compaction")
-	if topics := to.cluster.Topics(); len(topics) > 0 {
-		t.Fatalf("failed restores created topics %v, want none", topics)
-	}
-
-	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps, NoCompaction: true})
-	to.must(err)
-	to.wantKeyedRecords("c", "0:a=0")
-}
-
 // A restore with Renumber shifts all offsets down by the log start offset, and preserves the gaps
 // between them. Here the log start offset lies inside a compacted batch, and a very large gap
 // precedes the last batch.
 func TestRestoreRenumberingKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
 	from := newCompactedTopicFixture(t)
-	to := newClusterVersion8Fixture(t)
+	to := newFixture(t)
 	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0 c=0 d=0", "c=1")
 	from.compact()
@@ -223,7 +193,7 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		from := newCompactedTopicFixture(t)
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		p := newInMemoryBackupLocation()
 		for i := range 8 {
 			b, err := recordbatch.Compress(from.encodeKeyedRecords(
@@ -274,7 +244,7 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 		{0, "b=0", "offset 0 differs from the backup"},
 		{2, "a=1", "lacks the backup's record at offset 1"},
 	} {
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		to.createRestoredTopic(dir, "c")
 		to.appendAtOffset("c", tt.offset, tt.record)
 		_, err := to.restoreWith(RestoreOptions{Dir: dir})
@@ -290,7 +260,7 @@ func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		_, p := backUpTopicWithGaps(t)
 		for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
-			to := newClusterVersion8Fixture(t)
+			to := newFixture(t)
 			hasRead := false
 			err := to.runWithInterruption(func() error {
 				_, err := to.restoreWith(RestoreOptions{Place: p})
@@ -309,7 +279,7 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []int{0, 1, KeepAll} {
 		from := newCompactedTopicFixture(t)
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		p := Folder(newBackupDir(t))
 		from.appendKeyedRecords("a=0 b=0 c=0 d=0 e=0 f=0")
 		from.mustBackUpIncrementally(p, keep)
@@ -326,9 +296,12 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 		from.compactAndExpireTombstones()
 		res := from.mustBackUpIncrementally(p, keep)
 		got := firstPartition(res)
+		unusedSegments := slices.DeleteFunc(slices.Clone(res.Manifest.Unused), func(u Unused) bool {
+			return stateNamePattern.MatchString(u.File)
+		})
 		if got.Generation != 1 || res.Added[1].Records != 2 ||
 			len(got.EarlierGenerations) != boolToInt(keep == KeepAll) ||
-			len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
+			len(unusedSegments) != 2*boolToInt(keep != KeepAll) {
 			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, "+
 				"and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
 		}
@@ -429,7 +402,7 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 	from.mustBackUpIncrementally(p, KeepAll)
 	setRestorePointTimes(t, p, 30, 80)
 
-	_, err := newClusterVersion8Fixture(t).restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute)})
+	_, err := newFixture(t).restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute)})
 	wantError(t, err, ErrCompacted, "affects c", "earliest usable time is 2024-12-24T09:10:01Z")
 	for _, tt := range []struct {
 		until     time.Duration
@@ -442,7 +415,7 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 		{55 * time.Minute, "2:a=1 6:c=2", "c/0=7", 0},
 		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=21", 0},
 	} {
-		to := newClusterVersion8Fixture(t)
+		to := newFixture(t)
 		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
 			t.Errorf("Restore(until %v) warnings = %q, want %d warnings", tt.until, notes, tt.warnings)
 		}
@@ -464,22 +437,16 @@ func TestNoSettingsRestoreKeepsCompactedData(t *testing.T) {
 	}
 }
 
-// A topic from a release without compaction is not compacted, even with cleanup.policy=compact.
-// After the cluster is upgraded, an incremental backup of that topic must keep the old backup
-// format version, and a restore must not turn compaction on.
-func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
+// A topic with the policy compact may have compaction off, and must be restored that way.
+func TestUncompactedTopicStaysUncompacted(t *testing.T) {
 	t.Parallel()
 	from := newFixture(t)
-	to := newClusterVersion8Fixture(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
+	from.must(from.client.SetCompaction(from.ctx(), "c", false))
 	from.appendBatches("c", 0, 10)
 	from.mustBackUp(dir)
-	from.cluster.SetVersion(8)
-	from.appendBatches("c", 0, 30)
-	if m := from.mustBackUpIncrementally(Folder(dir), 0).Manifest; m.Version != 2 {
-		t.Errorf("backup format version after the cluster upgrade = %d, want 2", m.Version)
-	}
 
 	to.mustRestore(dir)
 	to.wantSameRecords("c", 0, from, "c")

@@ -269,7 +269,7 @@ func TestBackupTellsLostTailFromRetention(t *testing.T) {
 }
 
 func TestBackupRefusesLostPartition(t *testing.T) {
-	r, dir := newClusterVersion8Fixture(t), newBackupDir(t)
+	r, dir := newFixture(t), newBackupDir(t)
 	_, _, err := r.client.CreateTopicOf(r.ctx(), [client.RequestIDBytes]byte{1}, client.NewTopic{
 		Name: "c", Partitions: 2, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact"},
 	})

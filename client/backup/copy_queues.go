@@ -14,7 +14,7 @@ import (
 // readQueues reads the queues of the selected topics. It runs before any record is copied, so a
 // job that finishes during the backup is delivered again after a restore.
 func (b *backupRun) readQueues(ctx context.Context) error {
-	if b.options.NoConsumers || b.clusterVersion < queuesMinClusterVersion {
+	if b.options.NoConsumers {
 		return nil
 	}
 

@@ -27,6 +27,7 @@ type backupCorruptor struct {
 func newBackupCorruptor(t *testing.T, r *fixture) *backupCorruptor {
 	v := &backupCorruptor{t, newBackupDir(t)}
 	r.mustBackUp(v.dir)
+	convertToSingleFile(t, Folder(v.dir)) // so that the tests can edit all lists in manifest.json
 	return v
 }
 

@@ -20,9 +20,9 @@
 //	manifest.json                                        describes the backup; written last
 //	topic-7/00003-00000000000000001200.batches           topic ID, partition, first offset
 //	topic-7/00003-00000000000000001200-1a2b3c4d.batches  the same, with a suffix unique to a run
-//	index-0123456789abcdef.jsonl.gz                      the manifest's lists, in a large backup
-//	point-0123456789abcdef.jsonl.gz                      one restore point, in a large backup
-//	offsets-0123456789abcdef.json                        committed offsets for a later run
+//	index-0123456789abcdef.jsonl.gz                      the manifest's lists
+//	point-0123456789abcdef.jsonl.gz                      one restore point
+//	offsets-0123456789abcdef.jsonl.gz                    committed offsets for a later run
 //	unfinished                                           marks a first backup in progress
 //
 // A segment file is a sequence of Kafka record batches (format 2) in offset order, as stored in
@@ -34,13 +34,15 @@
 // interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
 // valid until the new manifest replaces it.
 //
-// The format has nine versions, which docs/internals/backup-format.md describes. A backup uses the
-// lowest version that can represent its contents, so that earlier builds can restore it where
-// possible. A build rejects versions that it does not support.
+// The format has nine versions, which docs/internals/backup-format.md describes. Backup writes
+// version 9, also when it adds to an older backup, and all versions can be read. A build rejects
+// newer versions.
 //
-// A backup that outgrows a single manifest file moves to version 9. Its manifest.json names an
-// index file, which names the segments and one file per restore point. Each file is named together
-// with its checksum, and is never modified. A run reads only the oldest and the latest point.
+// In version 9, manifest.json names an index file, which names the segments and one file per
+// restore point. Each file is named together with its checksum, and is never modified. A run reads
+// only the oldest and the latest point.
+//
+// Backup and Restore fail with client.UpgradeIncomplete if the cluster version is below 11.
 //
 // # Restore points
 //
@@ -111,9 +113,8 @@
 // topic name. An interrupted restore can therefore recognize the topics that it created. It
 // compares their records with the backup and appends the rest.
 //
-// A partition whose log start offset was above 0 is restored with the same start offset. This needs
-// cluster version 4. On an earlier cluster, set RestoreOptions.Renumber to restore the partition
-// from offset 0.
+// A partition whose log start offset was above 0 is restored with the same start offset. Set
+// RestoreOptions.Renumber to restore the partition from offset 0 instead.
 //
 // # Consumer groups
 //

@@ -40,9 +40,8 @@ var (
 
 // Errors returned by [Restore].
 var (
-	// ErrOffsets means that the records cannot keep their original offsets. Typically a partition
-	// starts above offset 0 or has gaps between its offsets, and the target cluster's version is
-	// too old to support that. See RestoreOptions.Renumber.
+	// ErrOffsets means that the records cannot keep their original offsets. Typically the topic
+	// exists with other start offsets. See RestoreOptions.Renumber.
 	ErrOffsets = errors.New("the records cannot be restored at their original offsets")
 	// ErrForeign means that a target topic contains records that did not come from the backup.
 	ErrForeign = errors.New("the topic contains records that are not from the backup")

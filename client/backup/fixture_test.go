@@ -1,12 +1,14 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -212,4 +214,33 @@ func readAllFiles(t *testing.T, dir string) map[string]string {
 		t.Fatal(err)
 	}
 	return files
+}
+
+// encode sets m.Checksum and returns the contents of a manifest file below format version 9.
+func (m *Manifest) encode() ([]byte, error) { return encodeWithChecksum(m, &m.Checksum) }
+
+// convertToSingleFile rewrites the backup at p in the lowest format version that can hold it, as
+// releases up to 0.6.0 wrote it. It returns the new manifest.
+func convertToSingleFile(t testing.TB, p Place) *Manifest {
+	t.Helper()
+	ctx := context.Background()
+	m, err := LoadFrom(ctx, p)
+	testkit.Must(t, err)
+
+	for name := range m.listedFiles() { // the order does not matter
+		if stateNamePattern.MatchString(name) {
+			testkit.Must(t, p.Remove(ctx, name))
+		}
+	}
+
+	m.Unused = slices.DeleteFunc(m.Unused, func(u Unused) bool { return stateNamePattern.MatchString(u.File) })
+	for i := range m.Points {
+		m.Points[i].file = nil
+	}
+	m.Version, m.index = m.requiredFormatVersion(), fileRef{}
+
+	content, err := m.encode()
+	testkit.Must(t, err)
+	testkit.Must(t, p.Put(ctx, manifestName, bytes.NewReader(content)))
+	return m
 }

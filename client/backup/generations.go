@@ -121,13 +121,6 @@ func (m *Manifest) dropReplacedPartitionCopies() {
 	}
 }
 
-// hasRecopiedPartition reports whether any partition has been copied again from its start.
-func (m *Manifest) hasRecopiedPartition() bool {
-	return slices.ContainsFunc(m.Topics, func(t Topic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Generation > 0 })
-	})
-}
-
 // hasCompactionFields reports whether t uses any manifest field that describes compaction or gaps.
 func (t *Topic) hasCompactionFields() bool {
 	return t.Compacting || slices.ContainsFunc(t.Partitions, func(p Partition) bool {

@@ -82,10 +82,6 @@ func formatNames(names []string) string {
 // Committed transactions can lie behind an open one, and the cluster does not record which consumer
 // groups they belonged to. One blocked partition therefore holds back all consumer groups.
 func (b *backupRun) holdBackOffsets(m *Manifest, copies []partitionCopyJob, deleted map[uint64]string) {
-	if b.clusterVersion < transactionsMinClusterVersion {
-		return
-	}
-
 	blocked := b.findBlockedPartitions(copies, deleted)
 	current := offsetCheckpoint{Began: m.Began, Blocked: blocked, UnselectedTopics: b.unselectedTopics}
 	for _, t := range m.Topics {

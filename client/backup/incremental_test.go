@@ -46,8 +46,8 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 		}
 	}
 
-	if len(now) != len(old)+3 {
-		t.Errorf("backup has %d files after an incremental run, want the previous %d plus 3", len(now), len(old))
+	if len(now) != len(old)+4 { // three segments and an index
+		t.Errorf("backup has %d files after an incremental run, want the previous %d plus 4", len(now), len(old))
 	}
 
 	to := newFixture(t)
@@ -140,9 +140,13 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 		}
 
 		now := readAllFiles(t, dir)
-		want["/"+manifestName] = now["/"+manifestName]
+		for name, content := range now { // the order does not matter
+			if name == "/"+manifestName || strings.HasPrefix(name, "/"+indexPrefix) {
+				want[name] = content
+			}
+		}
 		if !reflect.DeepEqual(want, now) {
-			t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed",
+			t.Errorf("backup modified segment files (%d files before, %d after), want only a new manifest and index",
 				len(want), len(now))
 		}
 		wantNotExist(t, filepath.Join(dir, topicDir(3)))

@@ -12,13 +12,6 @@ const (
 	// each restore point has its own file.
 	indexFormatVersion = 9
 
-	// inlinePointsBytesMax is the largest manifest.json that is written with restore points inside
-	// it. Earlier releases can read such a manifest, but every run has to rewrite all its points.
-	inlinePointsBytesMax = 4 << 20
-	// indexMinClusterVersion is the version from which inlinePointsBytesMax applies. An earlier cluster
-	// may still be rolled back, together with the mrctl that continues its backup.
-	indexMinClusterVersion = 11
-
 	// unusedIndexGracePeriod replaces unusedFileGracePeriod for an index file, which a reader opens
 	// immediately after the manifest.
 	unusedIndexGracePeriod = time.Hour
@@ -93,26 +86,6 @@ func (m *Manifest) setIndexState(s *state) error {
 	return m.validate()
 }
 
-// encodeManifest chooses the format version of the finished manifest m, stores the files that this
-// version needs, and returns the contents of manifest.json. A backup that has an index keeps it.
-func (b *backupRun) encodeManifest(ctx context.Context, m *Manifest) ([]byte, error) {
-	bytesMax := manifestBytesMax
-	if b.hasRestorePoints && b.clusterVersion >= indexMinClusterVersion {
-		bytesMax = inlinePointsBytesMax
-	}
-
-	hadIndex := b.oldManifest != nil && b.oldManifest.hasIndex()
-	if !hadIndex && !m.accessNeedsIndex() && m.encodedBytesMin() <= bytesMax && b.history.fitsPlainFile() {
-		m.Version = m.requiredFormatVersion()
-		content, err := m.encode()
-		if err != nil || len(content) <= bytesMax {
-			return content, err
-		}
-	}
-
-	return b.destination.storeIndex(ctx, m)
-}
-
 // storeIndex stores the restore points that have no file yet, and then the index of m. It returns
 // the contents of manifest.json.
 func (t *backupDestination) storeIndex(ctx context.Context, m *Manifest) (content []byte, err error) {
@@ -139,39 +112,4 @@ func (t *backupDestination) storeIndex(ctx context.Context, m *Manifest) (conten
 	content, err = root.encode()
 	m.Checksum = root.Checksum
 	return content, err
-}
-
-// encodedBytesMin returns a lower bound on the size of m as a single file. It avoids encoding
-// gigabytes only to find that they do not fit.
-func (m *Manifest) encodedBytesMin() int {
-	n := topicBytesMin(m.Topics) + jsonObjectBytesMin*len(m.Unused)
-	for i := range m.Points {
-		n += topicBytesMin(m.Points[i].Topics)
-	}
-	return n
-}
-
-func topicBytesMin(topics []Topic) (n int) {
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			n += positionBytesMin(p.Positions)
-			for _, g := range p.allCopies() {
-				n += jsonObjectBytesMin * (1 + len(g.Segments))
-			}
-		}
-
-		for _, q := range t.Queues {
-			for _, p := range q.Partitions {
-				n += jsonObjectBytesMin + len(p.Ranges) + len(p.Details)
-			}
-		}
-	}
-	return n
-}
-
-func positionBytesMin(positions []Position) (n int) {
-	for _, at := range positions {
-		n += jsonObjectBytesMin + len(at.Group) + len(at.Metadata)
-	}
-	return n
 }

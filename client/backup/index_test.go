@@ -44,7 +44,7 @@ func spacePointsHourly(m *Manifest) {
 
 // newIndexedBackup returns a backup in indexFormatVersion, whose restore point i has i+1 records.
 func newIndexedBackup(t *testing.T, points int) (*fixture, *inMemoryBackupLocation) {
-	r, p := newIndexFixture(t), newInMemoryBackupLocation()
+	r, p := newFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	for i := range points {
 		r.setLeaderClock(float64(60*i - 1))
@@ -52,6 +52,7 @@ func newIndexedBackup(t *testing.T, points int) (*fixture, *inMemoryBackupLocati
 		r.backupWithRestorePoints(p, KeepAll)
 	}
 
+	convertToSingleFile(t, p) // removes the files that the rewrite replaces
 	rewriteWithIndex(t, p, spacePointsHourly)
 	return r, p
 }
@@ -94,19 +95,22 @@ func wantSameJSON(t *testing.T, name string, got, want any) {
 	}
 }
 
-// A backup keeps an old format version while it is small. The run that outgrows that format keeps
-// the earlier restore points, and the exported API still returns all of them.
-func TestIndexReplacesLargeManifest(t *testing.T) {
-	r, p := newIndexFixture(t), newInMemoryBackupLocation()
+// The run that continues a single-file backup keeps the earlier restore points, and the exported
+// API still returns all of them.
+func TestIndexReplacesSingleFile(t *testing.T) {
+	r, p := newFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 100)
 	metadata := func(run int) string { return strings.Repeat(fmt.Sprint(run), commitMetadataBytesMax) }
 
 	var res *Result
-	for run, version := range []int{4, 9, 9} {
+	for run := range 3 {
 		r.setOffsets(6, 100, metadata(run))
 		res = r.backupWithRestorePoints(p, 48)
-		if res.Manifest.Version != version {
-			t.Fatalf("run %d wrote format version %d, want %d", run, res.Manifest.Version, version)
+		if res.Manifest.Version != 9 {
+			t.Fatalf("run %d wrote format version %d, want 9", run, res.Manifest.Version)
+		}
+		if run == 0 {
+			convertToSingleFile(t, p)
 		}
 	}
 
@@ -121,19 +125,20 @@ func TestIndexReplacesLargeManifest(t *testing.T) {
 		}
 	}
 
-	to := newIndexFixture(t)
+	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantOffsets(6, 100, metadata(2))
 }
 
 // A manifest of an earlier release can be as large as manifestBytesMax.
 func TestIndexContinuesFullManifest(t *testing.T) {
-	r, p := newIndexFixture(t), newInMemoryBackupLocation()
+	r, p := newFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.setOffsets(100, 1, strings.Repeat("x", commitMetadataBytesMax))
-	m := r.backupWithRestorePoints(p, KeepAll).Manifest
+	r.backupWithRestorePoints(p, KeepAll)
+	m := convertToSingleFile(t, p)
 
-	points := testkit.QuickOrLong(inlinePointsBytesMax*5/4, manifestBytesMax) / len(p.files[manifestName])
+	points := testkit.QuickOrLong(1<<20, manifestBytesMax) / len(p.files[manifestName])
 	m.Points = slices.Repeat(m.Points, points)
 	content, err := m.encode()
 	r.must(err)
@@ -223,7 +228,7 @@ func TestIndexRunUsesFewPointFiles(t *testing.T) {
 	}
 
 	got = nil
-	to := newIndexFixture(t)
+	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(5*time.Hour+time.Minute))
 	if n := len(to.storedRecords("a", 0)); n != 6 || fmt.Sprint(got) != "[get get]" {
 		t.Errorf("Restore(until) stored %d records after %v on point files, want 6 and [get get]", n, got)
@@ -232,7 +237,7 @@ func TestIndexRunUsesFewPointFiles(t *testing.T) {
 
 // Pruning reads only the oldest restore point, but must keep what the others need.
 func TestIndexPrunesLikeSingleManifest(t *testing.T) {
-	r := newIndexFixture(t)
+	r := newFixture(t)
 	single, indexed := newInMemoryBackupLocation(), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 2)
 	describe := func(m *Manifest) (s string) {
@@ -394,7 +399,7 @@ func TestManyLargeRestorePoints(t *testing.T) {
 		runs = 10 // 200 runs take five minutes of CPU time even without the race detector
 	}
 
-	r, p := newIndexFixture(t), Folder(newBackupDir(t))
+	r, p := newFixture(t), Folder(newBackupDir(t))
 	r.cluster.CreateTopic("a", partitions)
 	r.setLeaderClock(0)
 	for run := 1; run <= runs; run++ {
@@ -420,23 +425,9 @@ func TestManyLargeRestorePoints(t *testing.T) {
 	}
 
 	for run, until := range map[int]time.Time{1: reader.Points[0].Ended, runs: {}} {
-		to := newIndexFixture(t)
+		to := newFixture(t)
 		_, err := Restore(t.Context(), to.client, RestoreOptions{Place: p, Until: until})
 		r.must(err)
 		to.wantOffsets(groups, partitions, fmt.Sprint(run))
-	}
-}
-
-func newIndexFixture(t *testing.T) *fixture {
-	r := newFixture(t)
-	r.cluster.SetVersion(indexMinClusterVersion)
-	return r
-}
-
-func TestIndexWaitsForFinalizedUpgrade(t *testing.T) {
-	m := &Manifest{Topics: []Topic{{Name: strings.Repeat("x", inlinePointsBytesMax)}}}
-	b := &backupRun{hasRestorePoints: true, clusterVersion: indexMinClusterVersion - 1}
-	if content, err := b.encodeManifest(t.Context(), m); err != nil || len(content) < inlinePointsBytesMax {
-		t.Errorf("encodeManifest() = %d bytes, %v, want the whole manifest", len(content), err)
 	}
 }

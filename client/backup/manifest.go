@@ -22,8 +22,8 @@ const (
 	jsonObjectBytesMin = 64
 
 	formatName = "multiraftd-backup"
-	// latestFormatVersion is the latest backup format version. A backup uses the lowest version
-	// that can represent it, so that older builds can read it. Each version added these features:
+	// latestFormatVersion is the format version that Backup writes. All earlier versions can be
+	// read. Each version added these features:
 	//
 	//   - 2: topic configs and compressed batches
 	//   - 3: committed offsets
@@ -35,8 +35,8 @@ const (
 	//   - 7: queues
 	//   - 8: topics that only the Kafka consumers of a queue read, unapproved dead letters, chosen
 	//     delays, and reasons of failures
-	//   - 9: an index file, and a file for each restore point, for backups with much state or with
-	//     client quotas, groups of users or ACLs for distinguished names
+	//   - 9: an index file, and a file for each restore point; client quotas, groups of users, and
+	//     ACLs for distinguished names
 	latestFormatVersion = 9
 
 	topicDirPrefix     = "topic-"
@@ -46,13 +46,12 @@ const (
 	partitionsMax = 1000 // per topic; the same limit as the cluster's
 )
 
-// Manifest describes the contents of a backup. It is stored as manifest.json, and in a large
-// backup also in the files that manifest.json names.
+// Manifest describes the contents of a backup. It is stored in manifest.json and, since format
+// version 9, in the files that manifest.json names.
 type Manifest struct {
 	// Format is always "multiraftd-backup".
 	Format string `json:"format"`
-	// Version is the format version: 9 once the backup has outgrown a single manifest file, and
-	// otherwise the lowest version that can represent the backup.
+	// Version is the format version in which the backup is stored. Backup writes version 9.
 	Version int `json:"version"`
 	// ID identifies the backup with 32 hexadecimal digits. Incremental backups keep the same ID.
 	ID string `json:"backup_id"`
@@ -174,6 +173,7 @@ type Segment struct {
 }
 
 // requiredFormatVersion returns the lowest format version that can represent m in a single file.
+// A manifest below version 9 always declares that version.
 func (m *Manifest) requiredFormatVersion() int {
 	for _, t := range m.topicsWithQueues() {
 		if slices.ContainsFunc(t.Queues, Queue.needsFormatVersion8) {
@@ -285,9 +285,6 @@ func (s *Segment) hasValidName(topic uint64, partition uint32) bool {
 	return ok && segmentSuffixPattern.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
 }
 
-// encode sets m.Checksum and returns the contents of a manifest file without an index.
-func (m *Manifest) encode() ([]byte, error) { return encodeWithChecksum(m, &m.Checksum) }
-
 // encodeWithChecksum returns the contents of a manifest file. It sets checksum, which points to a
 // field of manifest.
 func encodeWithChecksum(manifest any, checksum *string) ([]byte, error) {
@@ -306,9 +303,9 @@ func encodeWithChecksum(manifest any, checksum *string) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// decodeManifest parses and validates a manifest. It accepts only the exact output of encode:
-// unknown or duplicate fields, different whitespace or a wrong checksum mean that the file was
-// modified. If the manifest has an index, call loadIndex next.
+// decodeManifest parses and validates a manifest. It accepts only the exact output of
+// encodeWithChecksum: unknown or duplicate fields, different whitespace or a wrong checksum mean
+// that the file was modified. If the manifest has an index, call loadIndex next.
 func decodeManifest(b []byte) (*Manifest, error) {
 	if len(b) > manifestBytesMax {
 		return nil, corruptBackupError(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -13,7 +12,7 @@ import (
 	"slices"
 )
 
-// historyBytesMax limits an uncompressed history file. A backup with an index has a compressed one.
+// historyBytesMax limits the uncompressed history file of a backup below format version 9.
 const historyBytesMax = checkpointsMax * manifestBytesMax
 
 var historyNamePattern = regexp.MustCompile(`^offsets-[0-9a-f]{16}\.(json|jsonl\.gz)$`)
@@ -30,19 +29,6 @@ type historyLine struct {
 	Holdback   *Holdback         `json:"held_back,omitempty"`
 	Checkpoint *offsetCheckpoint `json:"checkpoint,omitempty"`
 	Offsets    *partitionOffsets `json:"offsets,omitempty"`
-}
-
-// fitsPlainFile reports whether h certainly stays below historyBytesMax without compression.
-func (h *offsetHistory) fitsPlainFile() bool {
-	const escapedBytesMax = 8 // per byte of positionBytesMin, including the enclosing objects
-
-	n := 0
-	for _, c := range h.Checkpoints {
-		for _, p := range c.Offsets {
-			n += positionBytesMin(p.Positions)
-		}
-	}
-	return n <= historyBytesMax/escapedBytesMax
 }
 
 // needsFile reports whether the next run needs more than the manifest m.
@@ -128,15 +114,6 @@ func decodeHistory(content []byte) (h offsetHistory, err error) {
 	return h, err
 }
 
-func (h *offsetHistory) encode() ([]byte, error) {
-	content, err := json.Marshal(h)
-	if err != nil {
-		return nil, err
-	}
-
-	return json.Marshal(historyFile{SHA256: fmt.Sprintf("%x", sha256.Sum256(content)), History: content})
-}
-
 func (h *offsetHistory) lines(yield func(historyLine) bool) {
 	if h.Holdback != nil && !yield(historyLine{Holdback: h.Holdback}) {
 		return
@@ -209,22 +186,9 @@ func (b *backupRun) storeHistory(ctx context.Context, m *Manifest) error {
 		return nil
 	}
 
-	// Two runs in the same second can have the same manifest.
-	if b.oldManifest == nil || b.oldManifest.Checksum != m.Checksum {
-		b.destination.trackCreatedFile(historyName(m))
-	}
-
-	if m.hasIndex() {
-		_, err := b.destination.putCompressed(ctx, historyName(m), b.history.encodeLines)
-		return err
-	}
-
-	content, err := b.history.encode()
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", historyName(m), err)
-	}
-
-	return b.destination.Put(ctx, historyName(m), bytes.NewReader(content))
+	b.destination.trackCreatedFile(historyName(m))
+	_, err := b.destination.putCompressed(ctx, historyName(m), b.history.encodeLines)
+	return err
 }
 
 // obsoleteHistoryFiles returns the history files that the stored manifest m has superseded.

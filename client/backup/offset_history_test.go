@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -88,4 +89,14 @@ func FuzzHistory(f *testing.F) {
 			t.Errorf("encode(decodeHistory(%s)) = %s, %v, %v, want the same bytes", first, second, decodeErr, err)
 		}
 	})
+}
+
+// encode returns the uncompressed form of h, as format versions below 9 store it.
+func (h *offsetHistory) encode() ([]byte, error) {
+	content, err := json.Marshal(h)
+	if err != nil {
+		return nil, err
+	}
+
+	return json.Marshal(historyFile{SHA256: fmt.Sprintf("%x", sha256.Sum256(content)), History: content})
 }

@@ -15,10 +15,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// consumerGroupsMinClusterVersion is the first cluster version that supports consumer groups. The
-// same version also allows creating a topic whose partitions start above offset 0.
-const consumerGroupsMinClusterVersion = 4
-
 // Size limits of a consumer group name and of the metadata of a committed offset. The cluster
 // enforces the same limits.
 const (
@@ -90,12 +86,6 @@ type committedOffsetSnapshot struct {
 // readCommittedOffsets reads the committed offsets of all consumer groups.
 func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	if b.options.NoConsumers {
-		return nil
-	}
-
-	if b.clusterVersion < consumerGroupsMinClusterVersion {
-		b.addWarning("committed offsets were not backed up: consumer groups require cluster version %d or later",
-			consumerGroupsMinClusterVersion)
 		return nil
 	}
 

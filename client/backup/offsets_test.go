@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -71,9 +70,9 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 func TestCommittedOffsetsAreRestored(t *testing.T) {
 	from, dir := backUpWithCommittedOffsets(t)
 	m := mustVerify(t, dir)
-	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) ||
+	if !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) ||
 		m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
-		t.Errorf("manifest = %+v, want version 3, consumer groups g and h, and CommittedMillis 5 for h", m)
+		t.Errorf("manifest = %+v, want consumer groups g and h, and CommittedMillis 5 for h", m)
 	}
 
 	to := newFixture(t)
@@ -148,35 +147,10 @@ func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 	_, err = to.client.DescribeConsumerGroup(to.ctx(), "g")
 	wantError(t, err, client.UnknownConsumerGroup)
 
-	earlier := newFixture(t)
-	earlier.cluster.SetPlainOnly(true)
-	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{
-		Dir:      dir,
-		Renumber: true,
-		Timeout:  10 * time.Second,
-	})
-
-	earlier.must(err)
-	if !strings.Contains(restored[0].Groups[0].Left, "upgraded to cluster version 4") {
-		t.Errorf("Restore() to an old cluster = %+v, want the consumer group skipped for lack of cluster version 4",
-			restored[0])
-	}
-
-	from.cluster.SetPlainOnly(true)
-	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t)})
+	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
 	from.must(err)
-	if res.Manifest.Version != 1 || len(res.Notes) != 1 ||
-		!strings.Contains(res.Notes[0], "require cluster version 4") {
-		t.Errorf("Backup() of an old cluster = format version %d, notes %q, want version 1 and one note about "+
-			"cluster version 4", res.Manifest.Version, res.Notes)
-	}
-
-	from.cluster.SetPlainOnly(false)
-	res, err = Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
-	from.must(err)
-	if res.Manifest.Version != 1 || len(res.Notes) != 0 {
-		t.Errorf("Backup(NoConsumers) = format version %d, notes %q, want version 1 and no notes",
-			res.Manifest.Version, res.Notes)
+	if groups := res.Manifest.ConsumerGroups(); len(groups) > 0 || len(res.Notes) > 0 {
+		t.Errorf("Backup(NoConsumers) = consumer groups %v, notes %q, want neither", groups, res.Notes)
 	}
 }
 
@@ -227,8 +201,8 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"a"}, Incremental: true})
 	r.must(err)
 	r.cluster.DeleteTopic("a")
-	if len(res.Notes) != 0 {
-		t.Errorf("incremental Backup() notes = %q, want none", res.Notes)
+	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were not selected") {
+		t.Errorf("incremental Backup() notes = %q, want one about the unselected topic", res.Notes)
 	}
 
 	// Check the backed-up committed offsets of topics "a" and "b" twice:

@@ -54,8 +54,8 @@ func TestRestorePointsShareSegments(t *testing.T) {
 		r.appendBatches("a", 0, 10)
 		before := len(p.cloneFiles())
 		res := r.backupWithRestorePoints(p, 3)
-		if i > 0 && (res.Added[1].Records != 10 || len(p.cloneFiles()) != before+1) {
-			t.Fatalf("backup %d added %+v and went from %d to %d files, want 10 records and 1 file more",
+		if i > 0 && (res.Added[1].Records != 10 || len(p.cloneFiles()) != before+3) { // a segment, a point and an index
+			t.Fatalf("backup %d added %+v and went from %d to %d files, want 10 records and 3 files more",
 				i, res.Added, before, len(p.cloneFiles()))
 		}
 	}
@@ -86,14 +86,15 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r.appendBatches("b", 0, 5)
 	r.backupWithRestorePoints(p, 2)
 
-	first := slices.Collect(maps.Keys(p.cloneFiles()))
+	first := slices.DeleteFunc(slices.Collect(maps.Keys(p.cloneFiles())), stateNamePattern.MatchString)
 	r.appendBatches("a", 0, 5)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
 	r.backupWithRestorePoints(p, 2)
 	r.backupWithRestorePoints(p, 2) // drops the first restore point and marks its segments unused
 
-	m := mustVerifyLocation(t, p)
+	mustVerifyLocation(t, p)
+	m := convertToSingleFile(t, p) // leaves only the segments in m.Unused
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
 		t.Fatalf("manifest has topics %+v and unused files %+v, want 1 topic from offset 5 and 2 unused files",
 			m.Topics, m.Unused)
@@ -121,7 +122,8 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r.must(err)
 	p.files[manifestName] = b
 	r.backupWithRestorePoints(p, 2)
-	if m := mustVerifyLocation(t, p); len(m.Unused) != 1 {
+	mustVerifyLocation(t, p)
+	if m := convertToSingleFile(t, p); len(m.Unused) != 1 {
 		t.Errorf("unused files after one of two expired = %+v, want 1 file", m.Unused)
 	}
 	if n := len(p.cloneFiles()); n != 3 { // the manifest, one segment in use and one unused
@@ -226,10 +228,11 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 		"the last look": func() func(op, name string) bool {
 			looks := 0
 			return func(op, name string) bool {
-				if op == "get" {
-					looks++
+				if op != "get" || name != manifestName {
+					return false
 				}
-				return op == "get" && looks == 2
+				looks++
+				return looks == 2
 			}
 		}(),
 	} {
@@ -287,11 +290,11 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	p.fileAge = func(string) time.Duration { return unusedFileGracePeriod + time.Minute }
 	r.backupWithRestorePoints(p, 3)
 
-	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
-	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 1+3 {
+	// Expect the manifest, the index, the point, and one segment each for partitions a/0, a/2 and b/0.
+	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 3+3 {
 		t.Errorf(
 			"backup over an old unfinished one has files %v and %d restore points, "+
-				"want 4 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
+				"want 6 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
 	}
 
 	p = newInMemoryBackupLocation()
@@ -307,6 +310,7 @@ func TestBackupDetectsConcurrentChange(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
+	convertToSingleFile(t, p)
 	r.appendBatches("a", 0, 1)
 
 	other := false
@@ -465,14 +469,14 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	r.appendBatches("a", 0, 5)
 	r.backupWithRestorePoints(p, 3)
 
+	m := convertToSingleFile(t, p)
 	before := p.cloneFiles()
-	m, err := decodeManifest(p.files[manifestName])
-	r.must(err)
 	all := &m.Topics[0].Partitions[0]
 	all.End = 9
 	all.Segments = append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256, 0})
-	p.files[manifestName], err = m.encode()
+	content, err := m.encode()
 	r.must(err)
+	p.files[manifestName] = content
 	_, err = r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
 	if len(p.cloneFiles()) != len(before) {

@@ -7,11 +7,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const (
-	queuesMinClusterVersion    = 9
-	queueControlClusterVersion = 10
-)
-
 // Queue is a queue (share group) with its delivery state in one topic.
 type Queue struct {
 	Name string `json:"name"`

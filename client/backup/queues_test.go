@@ -79,17 +79,6 @@ func TestDeliveryStateIsClampedToRecords(t *testing.T) {
 	}
 }
 
-func TestRestoreSkipsQueuesOnOldCluster(t *testing.T) {
-	to := newFixture(t)
-	run := restoreRun{openedBackup: &openedBackup{progress: &Progress{}}, client: to.client}
-	restored := []Restored{{Topic: &manifestWithQueues(exampleQueue("q")).Topics[0]}}
-
-	to.must(run.restoreQueues(to.ctx(), restored))
-	if got := restored[0].Queues; len(got) != 1 || !strings.Contains(got[0].Left, "finalize") {
-		t.Errorf("restoreQueues() reports %+v, want a queue that needs cluster finalize", got)
-	}
-}
-
 func FuzzQueueRanges(f *testing.F) {
 	f.Add(int64(30), exampleQueue("q").Partitions[0].Ranges, []byte{7, 0, 0, 1, 'x'})
 	f.Fuzz(func(t *testing.T, end int64, encoded, details []byte) {

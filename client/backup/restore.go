@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
@@ -180,7 +181,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.validateNewTopicName(topics); err != nil {
 		return nil, err
 	}
-	if err := r.checkStartOffsetsSupported(ctx, topics); err != nil {
+	if err := r.checkClusterVersion(ctx); err != nil {
 		return nil, err
 	}
 
@@ -193,9 +194,6 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	}
 
 	fitOffsetRangesToRecords(topics, found.recordSummaryByPartition)
-	if err := r.checkCompactionSupported(ctx, topics); err != nil {
-		return nil, err
-	}
 
 	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
@@ -204,7 +202,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissingRecords(ctx, restored, found.largestSizesByTopic); err != nil {
+	if err := r.appendMissingRecords(ctx, restored, found.largestBatchByTopic); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {
@@ -235,37 +233,18 @@ func (r *restoreRun) validateNewTopicName(topics []*Topic) error {
 	return nil
 }
 
-// checkStartOffsetsSupported fails if the cluster would silently ignore the start offset of a
-// restored partition and start it at 0. Only multiraftd's first release does that, and it can be
-// recognized because it reports no cluster version. Later releases either honor a start offset or
-// return an error.
-func (r *restoreRun) checkStartOffsetsSupported(ctx context.Context, topics []*Topic) error {
-	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.partitionStartOffsets(t) != nil }) {
-		return nil
-	}
-	version, err := r.clusterVersion(ctx)
-	if err == nil && version == 0 {
-		err = r.unsupportedStartOffsetsError(topics)
-	}
-	return err
-}
+func (r *restoreRun) checkClusterVersion(ctx context.Context) error {
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
 
-// unsupportedStartOffsetsError returns an ErrOffsets error that lists the partitions that start
-// above offset 0.
-func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
-	var late []string
-	for _, t := range topics {
-		for i := range t.Partitions {
-			if p := &t.Partitions[i]; p.Start > 0 {
-				late = append(late, fmt.Sprintf("%s/%d begins at offset %d", t.Name, p.Partition, p.Start))
-			}
-		}
+	st, err := r.client.ClusterStatus(ctx)
+	if err != nil {
+		return err
 	}
-
-	return fmt.Errorf("restore: %w: some partitions in the backup start above offset 0 (%s), "+
-		"which requires cluster version %d or later. Finish the upgrade with mrctl cluster finalize, "+
-		"or use --renumber to renumber the records from offset 0",
-		ErrOffsets, formatTruncatedList(late), consumerGroupsMinClusterVersion)
+	if err := clusterversion.Check(st.GetVersion(), client.UpgradeIncomplete); err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	return nil
 }
 
 // offsetAmountToSubtract returns the amount that the restore subtracts from a partition's offsets.
@@ -386,17 +365,13 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	// Ignore the second result, which reports whether the new partitions have leaders yet. The
 	// Producer that appends the records waits for the leaders itself.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
-	if topic.Settings[topicsetting.RemoteStorageEnable] == "true" &&
-		(errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)) {
+	if topic.Settings[topicsetting.RemoteStorageEnable] == "true" && errors.Is(err, client.InvalidArgument) {
 		cause := err
 		topic.Settings[topicsetting.RemoteStorageEnable] = "false"
 		if id, _, err = r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic); err == nil {
 			r.options.Note(fmt.Sprintf("topic %s is restored without tiered storage, so all its records stay on "+
 				"the nodes. The cluster rejected tiered storage with: %v", topic.Name, cause))
 		}
-	}
-	if err == nil && len(topic.Settings) > 0 {
-		err = r.checkTopicConfigsApplied(callCtx, topic.Name)
 	}
 
 	r.progress.progressEventCount.Add(1)
@@ -405,11 +380,8 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. "+
 			"To resume an earlier restore instead, run it again, with --renumber only if all partitions of the "+
 			"existing topic start at offset 0", ErrOffsets, err)
-	case len(topic.Settings) > 0 &&
-		(errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)):
+	case len(topic.Settings) > 0 && errors.Is(err, client.InvalidArgument):
 		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
-	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
-		return 0, fmt.Errorf("%w: %w", r.unsupportedStartOffsetsError([]*Topic{t}), err)
 	case errors.Is(err, client.TopicExists):
 		return 0, fmt.Errorf(
 			"restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME",
@@ -439,17 +411,6 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 		delete(set, topicsetting.MinInsyncReplicas)
 	}
 	return set
-}
-
-// checkTopicConfigsApplied checks that a topic that was created with topic configs really has some.
-// Nodes of multiraftd's first release silently ignore the configs in the request.
-func (r *restoreRun) checkTopicConfigsApplied(ctx context.Context, name string) error {
-	desc, err := r.client.Describe(ctx, name, false)
-	if err == nil && len(desc.GetSettings()) == 0 {
-		err = fmt.Errorf("topic %s was created without its topic configs, because a node runs a build that does "+
-			"not support them: %w", name, client.UpgradeIncomplete)
-	}
-	return err
 }
 
 // mayHaveSucceeded reports whether a call that failed with err may have taken effect anyway.

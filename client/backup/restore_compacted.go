@@ -12,19 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
-// compactionMinClusterVersion is the first cluster version that supports compaction and gaps
-// between offsets.
-const compactionMinClusterVersion = 8
-
-// A new cluster briefly reports a provisional cluster version, provisionalClusterVersion. It
-// reports its real version once it has elected a metadata leader and recorded that version. A
-// restore polls for the real version for at most clusterVersionWaitMax.
-const (
-	provisionalClusterVersion  = 2
-	clusterVersionWaitMax      = 15 * time.Second
-	clusterVersionPollInterval = 100 * time.Millisecond
-)
-
 // fitOffsetRangesToRecords updates each partition's manifest entry to match the records that
 // verification found in its segment files:
 //
@@ -57,55 +44,6 @@ func capCommittedOffsets(positions []Position, end int64) []Position {
 // its records.
 func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 	return t.Compacting && !r.options.NoSettings && !r.options.NoCompaction
-}
-
-// checkCompactionSupported fails if a topic needs compaction support and the cluster version is too
-// old for it. A topic needs that support if it has gaps between its offsets, or if the restore will
-// turn on compaction for it.
-func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Topic) error {
-	var withGaps, compacted []string
-	for _, t := range topics {
-		if t.hasOffsetGaps() {
-			withGaps = append(withGaps, t.Name)
-		} else if r.willEnableCompaction(t) {
-			compacted = append(compacted, t.Name)
-		}
-	}
-
-	if len(withGaps)+len(compacted) == 0 {
-		return nil
-	}
-
-	switch version, err := r.awaitSettledClusterVersion(ctx); {
-	case err != nil || version >= compactionMinClusterVersion:
-		return err
-	case len(withGaps) > 0:
-		return fmt.Errorf("restore: %w: some topics have gaps between offsets (%s), which requires cluster version "+
-			"%d or later. Upgrade all nodes and run mrctl cluster finalize, or select other topics with --topic",
-			ErrOffsets, formatTruncatedList(withGaps), compactionMinClusterVersion)
-	}
-
-	return fmt.Errorf("restore: %w: some topics are compacted (%s), which requires cluster version %d or later. "+
-		"Upgrade all nodes and run mrctl cluster finalize, or use --no-compaction",
-		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
-}
-
-// awaitSettledClusterVersion returns the cluster version. A newly bootstrapped cluster reports a
-// provisional version at first, and the method then waits for the real one. This happens with the
-// temporary cluster of "mrctl backup rehearse".
-func (r *restoreRun) awaitSettledClusterVersion(ctx context.Context) (uint32, error) {
-	for deadline := time.Now().Add(clusterVersionWaitMax); ; {
-		version, err := r.clusterVersion(ctx)
-		if err != nil || version != provisionalClusterVersion || time.Now().After(deadline) {
-			return version, err
-		}
-
-		select {
-		case <-time.After(clusterVersionPollInterval):
-		case <-ctx.Done():
-			return 0, context.Cause(ctx)
-		}
-	}
 }
 
 // retentionToRestore returns the retention limits with which to restore t. They are normally the

@@ -53,20 +53,8 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 		return nil
 	}
 
-	version, err := r.clusterVersion(ctx)
-	if err != nil {
-		return err
-	}
-
 	left := make([]string, len(groups))
-	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
-		if version < consumerGroupsMinClusterVersion {
-			left[i] = fmt.Sprintf(
-				"this cluster does not support consumer groups until it is upgraded to cluster version %d or later",
-				consumerGroupsMinClusterVersion)
-			return nil
-		}
-
+	err := parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		left[i], err = s.commitGroupOffsets(ctx, groups[i])
 		r.progress.progressEventCount.Add(1)
 		return err
@@ -84,13 +72,6 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	}
 
 	return nil
-}
-
-func (r *restoreRun) clusterVersion(ctx context.Context) (uint32, error) {
-	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-	st, err := r.client.ClusterStatus(callCtx)
-	return st.GetVersion(), err
 }
 
 // collectOffsets adds the backed-up committed offsets of one restored topic to s.offsetsByGroup. It

@@ -27,9 +27,8 @@ var (
 type queueRestorer struct {
 	*restoreRun
 	// existing holds the cluster's queues by name, without the topics that this run has added.
-	existing      map[string]*multiraftv1.Queue
-	targetVersion uint32
-	noteMu        sync.Mutex // serializes the calls of options.Note
+	existing map[string]*multiraftv1.Queue
+	noteMu   sync.Mutex // serializes the calls of options.Note
 }
 
 func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) error {
@@ -57,7 +56,7 @@ func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) err
 
 func isReasonToSkipQueue(err error) bool {
 	return slices.ContainsFunc([]error{
-		errQueueReadsOriginal, errQueueDiffers, client.UpgradeIncomplete, client.NotAllowed, client.QueueExists,
+		errQueueReadsOriginal, errQueueDiffers, client.NotAllowed, client.QueueExists,
 	}, func(reason error) bool { return errors.Is(err, reason) })
 }
 
@@ -67,8 +66,10 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	if err := s.listQueuesOnce(ctx); err != nil {
 		return err
 	}
-	if err := s.checkClusterVersion(q); err != nil {
-		return err
+
+	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
+		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
+			quote.Command("mrctl queue resume %s", q.Name)))
 	}
 	if err := s.createQueueIfMissing(ctx, q); err != nil {
 		return err
@@ -99,36 +100,10 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	return nil
 }
 
-// checkClusterVersion keeps an earlier cluster from delivering records that the original did not.
-func (s *queueRestorer) checkClusterVersion(q Queue) error {
-	_, hasPauseSetting := q.Settings[queuecontrol.PausedSetting]
-	if s.targetVersion < queueControlClusterVersion && (q.ConsumersOnly || hasPauseSetting) {
-		return fmt.Errorf("a paused queue, or a topic that only Kafka consumers read, requires cluster version %d: %w",
-			queueControlClusterVersion, client.UpgradeIncomplete)
-	}
-
-	hasDetails := func(p QueuePartition) bool { return len(p.Details) > 0 }
-	if s.targetVersion < queueControlClusterVersion && slices.ContainsFunc(q.Partitions, hasDetails) {
-		s.options.Note(fmt.Sprintf("queue %q is restored without delays and reasons of failures, which require "+
-			"cluster version %d", q.Name, queueControlClusterVersion))
-	}
-
-	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
-		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
-			quote.Command("mrctl queue resume %s", q.Name)))
-	}
-	return nil
-}
-
 func (s *queueRestorer) listQueuesOnce(ctx context.Context) error {
 	if s.existing != nil {
 		return nil
 	}
-	version, err := s.awaitSettledClusterVersion(ctx)
-	if err != nil {
-		return err
-	}
-	s.targetVersion = version
 
 	ctx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
@@ -254,7 +229,7 @@ func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.Re
 	isRestoredTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == state.GetTopicId() }
 	topics := s.existing[state.GetGroup()].GetTopics()
 	if i := slices.IndexFunc(topics, isRestoredTopic); i >= 0 {
-		if s.targetVersion >= queueControlClusterVersion && !topics[i].GetIsFromRestore() {
+		if !topics[i].GetIsFromRestore() {
 			return nil // compareDeliveryState reports any difference
 		}
 
@@ -268,7 +243,6 @@ func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.Re
 			return nil // compareDeliveryState reports any difference
 		}
 
-		// Print a note, because a reset can leave the same state before cluster version 10.
 		s.noteMu.Lock()
 		s.options.Note(fmt.Sprintf("queue %q: applying the backup's delivery state to partition %d from offset %d",
 			state.GetGroup(), state.GetPartition(), resp.GetPartition().GetEndOffset()))

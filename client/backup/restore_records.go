@@ -10,7 +10,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
-	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -19,7 +18,7 @@ const mergedBatchBytesMax = 256 << 10
 
 // appendMissingRecords appends the records that the restored topics lack, one topic at a time.
 func (r *restoreRun) appendMissingRecords(
-	ctx context.Context, restored []Restored, largest map[uint64]largestSizes,
+	ctx context.Context, restored []Restored, largestBatch map[uint64]int,
 ) error {
 	var total int64
 	partitions := 0
@@ -30,14 +29,14 @@ func (r *restoreRun) appendMissingRecords(
 
 	r.progress.startPhase("appending", total, partitions)
 	for i := range restored {
-		if err := r.restoreTopicRecords(ctx, &restored[i], largest[restored[i].Topic.ID]); err != nil {
+		if err := r.restoreTopicRecords(ctx, &restored[i], largestBatch[restored[i].Topic.ID]); err != nil {
 			return fmt.Errorf("cannot restore topic %s: %w", restored[i].As, err)
 		}
 	}
 	return nil
 }
 
-func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, largest largestSizes) error {
+func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, largestBatch int) error {
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -69,7 +68,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
 
-		if err := r.checkSizesFit(ctx, p, topic, largest); err != nil {
+		if err := r.checkBatchFits(ctx, topic, largestBatch); err != nil {
 			return err
 		}
 
@@ -113,11 +112,9 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	return err
 }
 
-// checkSizesFit fails before the first append, because the batches after a rejected one would be stored
+// checkBatchFits fails before the first append, because the batches after a rejected one would be stored
 // at the wrong offsets.
-func (r *restoreRun) checkSizesFit(
-	ctx context.Context, p *client.Producer, topic *Restored, largest largestSizes,
-) error {
+func (r *restoreRun) checkBatchFits(ctx context.Context, topic *Restored, largestBatch int) error {
 	ctx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
@@ -126,25 +123,10 @@ func (r *restoreRun) checkSizesFit(
 		return err
 	}
 
-	// A cluster that reports this limit exempts restored batches from all others.
-	if limit := int(desc.GetBatchBytesMax()); limit > 0 {
-		if largest.batch <= limit {
-			return nil
-		}
+	// The cluster exempts restored batches from all other limits.
+	if limit := int(desc.GetBatchBytesMax()); largestBatch > limit {
 		return fmt.Errorf("the backup contains a batch of %d bytes, but the nodes have memory only for %d bytes; "+
-			"give every node 32 times the size of the batch as --memory, then restore again", largest.batch, limit)
-	}
-
-	// With max.message.bytes, RecordBytesMax limits compressed batches, so a larger record may fit.
-	_, limitsBatches := topic.Topic.Settings[topicsetting.MaxMessageBytes]
-	switch n := p.RecordBytesMax(); {
-	case largest.batch > recordbatch.InflatedBytesMax:
-		return fmt.Errorf("the backup contains a batch of %d bytes, which needs cluster version 10; "+
-			"upgrade all nodes and run mrctl cluster finalize, then restore again", largest.batch)
-	case largest.record > n && (!limitsBatches || r.options.NoSettings):
-		return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; "+
-			"restart the nodes with --record-bytes-max %d or more, then restore again",
-			largest.record, n, largest.record)
+			"give every node 32 times the size of the batch as --memory, then restore again", largestBatch, limit)
 	}
 	return nil
 }

@@ -376,27 +376,15 @@ func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
 	wantError(t, r.checkEndOffsets(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")
 }
 
-func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
+func TestRestoreCanRenumber(t *testing.T) {
 	from := newFixtureWithRecords(t)
 	to := newFixture(t)
-	to.cluster.SetPlainOnly(true)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 2) // leaves partition 2 empty
 
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
-	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	wantError(t, err, ErrOffsets, "a/0 begins at offset 2, a/2 begins at offset 40", "--renumber")
-
-	topics, err := to.client.ListTopics(to.ctx())
-	to.must(err)
-	if len(topics) > 0 {
-		t.Errorf("rejected restore created %d topics, want 0", len(topics))
-	}
-
-	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
-	to.must(err) // Restoring only topic b succeeds, because its offsets start at 0.
 
 	// Restore twice; the second restore must accept the records that the first one appended.
 	for range 2 {
@@ -432,14 +420,14 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir, "b")
-	to.cluster.SetRecordBytesMax(4)
+	to.cluster.SetBatchBytesMax(4)
 
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	if err == nil || !strings.Contains(err.Error(), "--record-bytes-max") || len(to.storedRecords("b", 0)) != 0 {
-		t.Errorf("Restore(oversized records) = %v, want an error naming --record-bytes-max and no records stored", err)
+	if err == nil || !strings.Contains(err.Error(), "--memory") || len(to.storedRecords("b", 0)) != 0 {
+		t.Errorf("Restore(oversized batch) = %v, want an error naming --memory and no records stored", err)
 	}
 
-	to.cluster.SetRecordBytesMax(4 << 20)
+	to.cluster.SetBatchBytesMax(4 << 20)
 	to.mustRestore(dir) // reuses the empty topic that the failed restore created
 	to.wantSameRecords("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})

@@ -3,7 +3,6 @@ package backup
 import (
 	"crypto/rand"
 	"maps"
-	"strings"
 	"testing"
 	"time"
 
@@ -45,9 +44,7 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	from.appendBatches("a", 0, 5)
 
 	dir := newBackupDir(t)
-	if m := from.mustBackUp(dir).Manifest; m.Version != 2 {
-		t.Errorf("format version of a backup with topic configs = %d, want 2", m.Version)
-	}
+	from.mustBackUp(dir)
 
 	to.mustRestore(dir)
 	if got := to.topicConfigsOf("a"); !maps.Equal(got, want) {
@@ -63,40 +60,41 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	}
 }
 
-func TestRestoreWithConfigsFailsOnOldCluster(t *testing.T) {
-	from := newFixture(t)
-	to := newFixture(t)
-	from.createTopicWithConfigs("a", map[string]string{"segment.ms": "1000"})
-	from.appendBatches("a", 0, 5)
-
+// A cluster below version 11 would omit parts of a backup, or ignore parts of a restore.
+func TestOldClusterVersionIsRefused(t *testing.T) {
+	from, to := newFixtureWithRecords(t), newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
-	to.cluster.SetPlainOnly(true)
-	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, client.UpgradeIncomplete, "topic a", "--no-settings")
-	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, NoSettings: true, Timeout: 10 * time.Second})
-	to.must(err)
-	to.wantSameRecords("a", 0, from, "a")
+
+	from.cluster.SetVersion(10)
+	_, err := Backup(from.ctx(), from.client, Options{Dir: dir, Incremental: true})
+	wantError(t, err, client.UpgradeIncomplete, "has version 10", "is unchanged")
+
+	to.cluster.SetVersion(10)
+	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
+	wantError(t, err, client.UpgradeIncomplete, "has version 10")
+	if topics := to.cluster.Topics(); len(topics) > 0 {
+		t.Errorf("the refused restore created topics %v, want none", topics)
+	}
 }
 
-// TestSimpleBackupUsesFormatVersion1 checks that a backup uses format version 1 if it needs no
-// feature of a later version. Older releases can then still read it.
-func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
-	from := newFixtureWithRecords(t)
-	to := newFixture(t)
+func TestBackupContinuesFormatVersion1(t *testing.T) {
+	from, to := newFixtureWithRecords(t), newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
+	convertToSingleFile(t, Folder(dir))
+	if m := mustVerify(t, dir); m.Version != 1 {
+		t.Fatalf("converted backup has format version %d, want 1", m.Version)
+	}
 
-	manifest := readAllFiles(t, dir)["/"+manifestName]
-	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") ||
-		strings.Contains(manifest, "compressed") {
-		t.Errorf("manifest = %s, want version 1 without \"settings\" or \"compressed\"", manifest)
+	from.appendBatches("a", 0, 5)
+	from.mustBackUpIncrementally(Folder(dir), 0)
+	if m := mustVerify(t, dir); m.Version != latestFormatVersion {
+		t.Errorf("continued backup has format version %d, want %d", m.Version, latestFormatVersion)
 	}
 
 	to.mustRestore(dir)
-	if got := to.topicConfigsOf("a"); len(got) != 0 {
-		t.Errorf("restored topic configs = %v, want none", got)
-	}
+	to.wantSameRecords("a", 0, from, "a")
 }
 
 func TestCompressedBatchesRoundTrip(t *testing.T) {
@@ -119,43 +117,39 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 
-	if m := mustVerify(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
+	if m := mustVerify(t, dir); !m.Topics[0].Partitions[0].Compressed || packed == 0 {
 		t.Errorf(
-			"backup of %d compressed batches has manifest %+v, want at least 1 batch, version 2 and Compressed set",
+			"backup of %d compressed batches has manifest %+v, want at least 1 batch and Compressed set",
 			packed, m)
 	}
 
-	for _, plainOnly := range []bool{false, true} {
-		to := newFixture(t)
-		to.cluster.SetPlainOnly(plainOnly)
+	to := newFixture(t)
 
-		// Restore twice; the second restore appends nothing and compares the existing records with
-		// the backup.
-		for range 2 {
-			_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
-			to.must(err)
-		}
+	// Restore twice; the second restore appends nothing and compares the existing records with
+	// the backup.
+	for range 2 {
+		_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
+		to.must(err)
+	}
 
-		got := to.storedRecords("a", 0)
-		want := from.storedRecords("a", 0)[1:]
-		if len(got) != len(want) {
-			t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
-		}
+	got := to.storedRecords("a", 0)
+	want := from.storedRecords("a", 0)[1:]
+	if len(got) != len(want) {
+		t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
+	}
 
-		for i := range got {
-			if !sameRecord(&got[i], &want[i]) {
-				t.Fatalf("restored record = %+v, want %+v", got[i], want[i])
-			}
+	for i := range got {
+		if !sameRecord(&got[i], &want[i]) {
+			t.Fatalf("restored record = %+v, want %+v", got[i], want[i])
 		}
+	}
 
-		if n := to.cluster.Compressed("a", 0); plainOnly != (n == 0) {
-			t.Errorf("Restore() stored %d compressed batches (cluster supports compression: "+
-				"%v), want some if supported, else 0", n, !plainOnly)
-		}
+	if to.cluster.Compressed("a", 0) == 0 {
+		t.Error("Restore() stored no compressed batch, want some")
 	}
 }
 
-func TestLargestRecordSizeInCompressedBatch(t *testing.T) {
+func TestMeasureBatchDecompresses(t *testing.T) {
 	b, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, 100_000)}})
 	if err == nil {
 		b, err = recordbatch.Compress(b, recordbatch.Gzip)
@@ -163,7 +157,7 @@ func TestLargestRecordSizeInCompressedBatch(t *testing.T) {
 	if err != nil || len(b) > 1000 {
 		t.Fatalf("Compress(batch of 100000 zero bytes) = %d bytes, %v, want at most 1000", len(b), err)
 	}
-	if n, err := measureBatch(b); n.record != 100_000 || n.batch <= n.record || err != nil {
-		t.Errorf("measureBatch(compressed batch) = %+v, %v, want a record of 100000 bytes", n, err)
+	if n, err := measureBatch(b); n <= 100_000 || err != nil {
+		t.Errorf("measureBatch(compressed batch) = %+v, %v, want more than 100000 bytes", n, err)
 	}
 }

@@ -12,9 +12,7 @@ import (
 )
 
 const (
-	// transactionsMinClusterVersion is the first cluster version that supports transactions.
-	transactionsMinClusterVersion = 8
-	transactionPollInterval       = 100 * time.Millisecond
+	transactionPollInterval = 100 * time.Millisecond
 
 	// The transactional IDs only improve a warning, so their lookup is limited.
 	describedTransactionsMax = 100
@@ -28,10 +26,6 @@ const (
 // Call it after reading the committed offsets of the consumer groups. All records that were
 // committed with those offsets are then below the noted high watermarks.
 func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multiraftv1.TopicSummary) error {
-	if b.clusterVersion < transactionsMinClusterVersion {
-		return nil
-	}
-
 	err := b.noteUnstablePartitions(ctx, topics)
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)

@@ -90,21 +90,18 @@ func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 // Backup itself uses the real clock.
 func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter ...int) {
 	t.Helper()
-	m, err := decodeManifest(p.files[manifestName])
-	if err != nil {
-		t.Fatal(err)
-	}
-
+	m := convertToSingleFile(t, p)
 	for i, minutes := range minutesAfter {
 		at := baseTime.Add(time.Duration(minutes) * time.Minute)
 		m.Points[i].Began = at
 		m.Points[i].Ended = at
 	}
 
-	p.files[manifestName], err = m.encode()
+	content, err := m.encode()
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.files[manifestName] = content
 }
 
 func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {

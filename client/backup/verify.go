@@ -94,30 +94,22 @@ func (a *openedBackup) verifyAll(ctx context.Context, readPoint func(i int) erro
 // verifyResult is the result of reading and checking a backup's segments.
 type verifyResult struct {
 	problems                 []error
-	largestSizesByTopic      map[uint64]largestSizes
+	largestBatchByTopic      map[uint64]int
 	recordSummaryByPartition map[*Partition]partitionRecordSummary
 }
 
 // partitionRecordSummary summarizes the records that verification found in one partition's segment
 // files, counting only those within the partition's offset range.
 type partitionRecordSummary struct {
-	recordCount int64
-	endOffset   int64 // offset after the last record, or the start offset if there is none
-	largest     largestSizes
-}
-
-// largestSizes holds the size of the largest record, counting key, value and headers, and that of the
-// largest batch before or after decompression.
-type largestSizes struct{ record, batch int }
-
-func (s largestSizes) with(other largestSizes) largestSizes {
-	return largestSizes{max(s.record, other.record), max(s.batch, other.batch)}
+	recordCount  int64
+	endOffset    int64 // offset after the last record, or the start offset if there is none
+	largestBatch int   // bytes, before or after decompression
 }
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
 	s := verifyResult{
-		largestSizesByTopic:      map[uint64]largestSizes{},
+		largestBatchByTopic:      map[uint64]int{},
 		recordSummaryByPartition: map[*Partition]partitionRecordSummary{},
 	}
 	var todo []*partitionReader
@@ -140,7 +132,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 		mu.Lock()
 		defer mu.Unlock()
 
-		s.largestSizesByTopic[src.topic.ID] = s.largestSizesByTopic[src.topic.ID].with(found.largest)
+		s.largestBatchByTopic[src.topic.ID] = max(s.largestBatchByTopic[src.topic.ID], found.largestBatch)
 		s.recordSummaryByPartition[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
@@ -174,37 +166,34 @@ func (a *openedBackup) verifyPartition(
 			return found, problems, errors.Join(err, src.close())
 		}
 
-		sizes, err := measureBatch(b)
+		size, err := measureBatch(b)
 		if err != nil {
 			problems = append(problems,
 				corruptBackupError(src.latestSegment().File, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 
 		found.recordCount = found.recordCount + int64(info.Count)
-		found.largest = found.largest.with(sizes)
+		found.largestBatch = max(found.largestBatch, size)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }
 
-// measureBatch returns an error if the batch is malformed.
-func measureBatch(b []byte) (sizes largestSizes, err error) {
+// measureBatch returns the size of a batch before or after decompression, whichever is larger. It
+// fails if the batch is malformed.
+func measureBatch(b []byte) (int, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	plain := b
 	if err == nil && info.Compression != 0 {
 		plain, err = recordbatch.InflateLarge(b)
 	}
 	if err != nil {
-		return sizes, err
+		return 0, err
 	}
 
 	records, err := recordbatch.Decode(plain)
 	if err == nil && records[len(records)-1].Offset != info.EndOffset()-1 {
-		return sizes, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
+		return 0, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
 	}
 
-	sizes.batch = max(len(b), len(plain))
-	for i := range records {
-		sizes.record = max(sizes.record, records[i].Bytes())
-	}
-	return sizes, err
+	return max(len(b), len(plain)), err
 }

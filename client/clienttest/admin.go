@@ -45,17 +45,14 @@ func (s *adminService) CreateTopic(
 		return nil, toStatusError(newAppendError(codes.AlreadyExists, "TOPIC_EXISTS", "topic "+req.GetName()+" exists",
 			0))
 	}
-	if why := invalidTopicConfigReason(req); why != "" && !s.cluster.emulateOlderRelease {
+	if why := invalidTopicConfigReason(req); why != "" {
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
 	}
 
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))
 	t.retention = req.GetRetention()
-	if !s.cluster.emulateOlderRelease {
-		t.topicConfigs, t.compactionEnabled =
-			req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
-		t.initLogStartOffsets(req.GetFirstOffsets())
-	}
+	t.topicConfigs, t.compactionEnabled = req.GetSettings(), isCompactionRequested(req)
+	t.initLogStartOffsets(req.GetFirstOffsets())
 
 	s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())] = t.id
 	if s.cluster.faultToInject(Call{Node: s.nodeID}) == BreakAfter {
@@ -95,10 +92,6 @@ func (s *adminService) AlterTopic(
 	if t == nil {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
-	if s.cluster.emulateOlderRelease && req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil {
-		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT",
-			"retention_ms: nothing is to change", 0))
-	}
 
 	r := &multiraftv1.Retention{
 		RetentionMs:    t.retention.GetRetentionMs(),
@@ -113,7 +106,7 @@ func (s *adminService) AlterTopic(
 
 	t.retention = r
 	if req.Compacting != nil {
-		t.compactionEnabled = req.GetCompacting() && s.cluster.supportsCompaction()
+		t.compactionEnabled = req.GetCompacting()
 	}
 	if req.Replicas != nil {
 		s.cluster.nodes.setReplicationFactor(t, int(req.GetReplicas()))
@@ -209,10 +202,6 @@ func (s *adminService) ClusterStatus(
 		MetadataLeader: 1,
 		Groups:         1,
 		Version:        s.cluster.clusterVersion,
-	}
-
-	if s.cluster.emulateOlderRelease {
-		resp.Version = 0
 	}
 
 	for _, n := range s.cluster.nodes {
@@ -312,4 +301,18 @@ func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail
 	}
 
 	return d
+}
+
+// DescribeRegistry reports that the node has no schema registry.
+func (s *adminService) DescribeRegistry(
+	context.Context, *multiraftv1.DescribeRegistryRequest,
+) (*multiraftv1.DescribeRegistryResponse, error) {
+	return new(multiraftv1.DescribeRegistryResponse), nil
+}
+
+// DescribeClusterDefaults reports that no cluster-wide default is set.
+func (s *adminService) DescribeClusterDefaults(
+	context.Context, *multiraftv1.DescribeClusterDefaultsRequest,
+) (*multiraftv1.DescribeClusterDefaultsResponse, error) {
+	return new(multiraftv1.DescribeClusterDefaultsResponse), nil
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -41,6 +42,7 @@ const (
 	Behind                      // reject a read with UNKNOWN_TOPIC, like a node with stale metadata
 	Truncated                   // delete the partition's first batch during a read
 	Denied                      // reject with NOT_ALLOWED, as if no ACL allowed the request
+	VersionUnknown              // reject with UPGRADE_INCOMPLETE, like a node of a cluster that has just started
 )
 
 // Call describes one incoming request. The function passed to [Cluster.SetFault] receives a Call
@@ -69,6 +71,7 @@ type Cluster struct {
 	// sets it.
 	undeletePeriodMillis int64
 	recordBytesMax       uint32
+	batchBytesMax        uint32
 	retryAfterMillis     uint32 // set by SetRetryAfter; 0 means defaultRetryAfterMillis
 	describeRequestCount int
 	clusterID            string
@@ -77,7 +80,6 @@ type Cluster struct {
 	// sets it, and every response header carries it.
 	lastDisasterRecoveryID string
 	requiredAuthHeader     string // required authorization header, set by SetLogin; "" if none
-	emulateOlderRelease    bool   // act like an older multiraftd release; set by SetPlainOnly
 	clusterVersion         uint32 // the cluster version; set by SetVersion
 	coordinator            groupCoordinator
 }
@@ -117,8 +119,9 @@ func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 		topics:                   make(map[string]*topic),
 		topicIDByCreateRequestID: make(map[string]uint64),
 		recordBytesMax:           4 << 20,
+		batchBytesMax:            messageBytesMax,
 		clusterID:                id,
-		clusterVersion:           defaultClusterVersion,
+		clusterVersion:           clusterversion.Oldest,
 	}
 
 	c.listen = listen
@@ -161,8 +164,8 @@ func (c *Cluster) StartNode(id uint64) error {
 	multiraftv1.RegisterLogServiceServer(n.server, &logService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{cluster: c, nodeID: n.id})
-	multiraftv1.RegisterQueueServiceServer(n.server, &queueService{cluster: c})
-	multiraftv1.RegisterAccessServiceServer(n.server, &accessService{cluster: c})
+	multiraftv1.RegisterQueueServiceServer(n.server, queueService{})
+	multiraftv1.RegisterAccessServiceServer(n.server, accessService{})
 	healthv1.RegisterHealthServer(n.server, health.NewServer())
 	n.serverStopped = make(chan struct{})
 	go serveGRPC(n.server, lis, n.serverStopped)
@@ -248,6 +251,13 @@ func (c *Cluster) SetRecordBytesMax(n uint32) {
 	c.recordBytesMax = n
 }
 
+// SetBatchBytesMax sets the batch size limit that Describe reports.
+func (c *Cluster) SetBatchBytesMax(n uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.batchBytesMax = n
+}
+
 // SetRetryAfter sets the retry delay in the response to a rejected append. The default is 2 ms.
 func (c *Cluster) SetRetryAfter(d time.Duration) {
 	c.mu.Lock()
@@ -255,18 +265,16 @@ func (c *Cluster) SetRetryAfter(d time.Duration) {
 	c.retryAfterMillis = uint32(d.Milliseconds())
 }
 
-// SetPlainOnly makes the nodes behave like an older multiraftd release. They neither accept nor
-// send compressed batches. They also ignore topic configs and start offsets, and report no cluster
-// version. Stored data is not changed.
-func (c *Cluster) SetPlainOnly(on bool) {
+// SetVersion sets the cluster version that the nodes report. It does not change their behavior.
+func (c *Cluster) SetVersion(version uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.emulateOlderRelease = on
+	c.clusterVersion = version
 }
 
 // SetTime sets the fake clock, which gives each stored batch its append time. The clock does not
 // advance by itself. Until the first call to SetTime, nodes report no append times even if a reader
-// requests them, like older multiraftd releases.
+// requests them.
 func (c *Cluster) SetTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,23 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-const (
-	defaultClusterVersion       = 4
-	compactionMinClusterVersion = 8
-)
-
-// SetVersion sets the cluster version, which is 4 by default. Version 8 enables [Cluster.Compact],
-// and lets a producer choose the offsets of its batches (client.ProducerConfig.KeepOffsets).
-func (c *Cluster) SetVersion(version uint32) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.clusterVersion = version
-}
-
-func (c *Cluster) supportsCompaction() bool {
-	return c.clusterVersion >= compactionMinClusterVersion && !c.emulateOlderRelease
-}
-
 // isCompactionRequested reports whether req asks for a compacted topic, either with its Compacting
 // field or with the cleanup.policy config.
 func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
@@ -44,10 +27,6 @@ func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
 func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
-	if !c.supportsCompaction() {
-		return fmt.Errorf("clienttest: compaction requires SetVersion(%d)", compactionMinClusterVersion)
-	}
 
 	p := c.topics[name].partitions[partition]
 	progress := &multiraftv1.CompactionProgress{

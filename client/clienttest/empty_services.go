@@ -6,52 +6,26 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// The services in this file only list that they are empty, so that a backup works at any cluster version.
-
-const (
-	usersMinClusterVersion  = 5
-	queuesMinClusterVersion = 9
-)
-
-func (c *Cluster) hasVersion(version uint32) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.clusterVersion >= version
-}
+// The services in this file only return empty lists, so that the cluster can be backed up.
 
 type queueService struct {
 	multiraftv1.UnimplementedQueueServiceServer
-	cluster *Cluster
 }
 
-func (s *queueService) ListQueues(
-	ctx context.Context, req *multiraftv1.ListQueuesRequest,
+func (queueService) ListQueues(
+	context.Context, *multiraftv1.ListQueuesRequest,
 ) (*multiraftv1.ListQueuesResponse, error) {
-	if !s.cluster.hasVersion(queuesMinClusterVersion) {
-		return s.UnimplementedQueueServiceServer.ListQueues(ctx, req)
-	}
 	return new(multiraftv1.ListQueuesResponse), nil
 }
 
 type accessService struct {
 	multiraftv1.UnimplementedAccessServiceServer
-	cluster *Cluster
 }
 
-func (s *accessService) ListUsers(
-	ctx context.Context, req *multiraftv1.ListUsersRequest,
-) (*multiraftv1.ListUsersResponse, error) {
-	if !s.cluster.hasVersion(usersMinClusterVersion) {
-		return s.UnimplementedAccessServiceServer.ListUsers(ctx, req)
-	}
+func (accessService) ListUsers(context.Context, *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
 	return new(multiraftv1.ListUsersResponse), nil
 }
 
-func (s *accessService) ListRules(
-	ctx context.Context, req *multiraftv1.ListRulesRequest,
-) (*multiraftv1.ListRulesResponse, error) {
-	if !s.cluster.hasVersion(usersMinClusterVersion) {
-		return s.UnimplementedAccessServiceServer.ListRules(ctx, req)
-	}
+func (accessService) ListRules(context.Context, *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
 	return new(multiraftv1.ListRulesResponse), nil
 }

@@ -19,8 +19,7 @@ const (
 	disasterRecoveryIDHeaderName = "multiraft-recovery"
 )
 
-// SetID changes the cluster ID. With an empty ID, the nodes neither report nor check a cluster ID,
-// like older multiraftd releases.
+// SetID changes the cluster ID.
 func (c *Cluster) SetID(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,9 +83,6 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return toStatusError(newAppendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
-	}
-	if id == "" {
-		return nil
 	}
 
 	header := metadata.Pairs(clusterIDHeader, id)

@@ -103,10 +103,6 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 		fault = s.cluster.faultToInject(Call{Node: s.nodeID, Partition: item.GetPartition()})
 		refused = s.appendRejectionError(p, fault)
 	}
-	if refused == nil && s.cluster.emulateOlderRelease && isCompressed(item.GetBatch()) {
-		refused = newAppendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE",
-			"compressed batches are not accepted until the cluster upgrade is finalized", 0)
-	}
 	if fault == BreakBefore {
 		return nil, errConnectionBroken
 	}
@@ -114,7 +110,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
 		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item),
-			item.GetKeepOffsets() && s.cluster.supportsCompaction(), item.ExpectedOffset)
+			item.GetKeepOffsets(), item.ExpectedOffset)
 	}
 
 	switch fault {
@@ -191,6 +187,8 @@ func (s *logService) appendRejectionError(p *partition, f Fault) *multiraftv1.Ap
 		return newAppendError(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", defaultRetryAfterMillis)
 	case f == TooLarge:
 		return newAppendError(codes.InvalidArgument, "BATCH_TOO_LARGE", "the batch is too large", 0)
+	case f == VersionUnknown:
+		return newAppendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "the cluster version is not known yet", 0)
 	case f == Denied:
 		return accessDeniedError("write")
 	case f == UnknownLost:
@@ -244,13 +242,14 @@ func (s *logService) Describe(
 		Name:            t.name,
 		TopicId:         t.id,
 		RecordBytesMax:  s.cluster.recordBytesMax,
+		BatchBytesMax:   s.cluster.batchBytesMax,
 		RetentionMs:     t.retention.GetRetentionMs(),
 		RetentionBytes:  t.retention.GetRetentionBytes(),
-		TakesCompressed: !s.cluster.emulateOlderRelease,
+		TakesCompressed: true,
 		Settings:        t.topicConfigs,
 		Compacting:      t.compactionEnabled,
 
-		TakesExpectedOffset: !s.cluster.emulateOlderRelease,
+		TakesExpectedOffset: true,
 	}
 
 	for i, p := range t.partitions {

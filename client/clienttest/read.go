@@ -90,7 +90,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 		partitionID:      req.GetPartition(),
 		endOffset:        p.nextOffset,
 		responseBytesMax: int(req.GetMaxBytes()),
-		sendCompressed:   req.GetTakesCompressed() && !s.cluster.emulateOlderRelease,
+		sendCompressed:   req.GetTakesCompressed(),
 		sendAppendTimes:  req.GetLogTimes(),
 	}
 
@@ -196,9 +196,7 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 		Compaction:    r.partition.compaction,
 	}
 
-	if r.service.cluster.supportsCompaction() {
-		resp.FromOffset = new(r.nextOffset)
-	}
+	resp.FromOffset = new(r.nextOffset)
 
 	bytes := 0
 	for _, b := range r.partition.batches {

@@ -18,9 +18,6 @@ func (c *Cluster) SetRack(id uint64, rack string) {
 }
 
 func (c *Cluster) nodeAddress(n *node) *multiraftv1.NodeAddress {
-	if c.emulateOlderRelease {
-		return &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr}
-	}
 	return &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr, Rack: n.rack}
 }
 
@@ -28,7 +25,7 @@ func (c *Cluster) nodeAddress(n *node) *multiraftv1.NodeAddress {
 // is the ID of the node that received the read. The result is nil if that node should serve the
 // read itself.
 func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multiraftv1.NodeAddress {
-	if rack == "" || c.nodes[self-1].rack == rack || c.emulateOlderRelease {
+	if rack == "" || c.nodes[self-1].rack == rack {
 		return nil
 	}
 

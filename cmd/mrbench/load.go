@@ -65,10 +65,6 @@ func newProducerWorkload(ctx context.Context, o *options, partitions int, p *loa
 		}
 
 		l.producers = append(l.producers, producerAdapter{one})
-		if o.compression != client.NoCompression && !one.Compresses() {
-			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until "+
-				"its upgrade is finalized; run mrctl cluster finalize"), l.close())
-		}
 		if limit := one.RecordBytesMax(); o.valueBytes > limit {
 			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes",
 				o.valueBytes, limit), l.close())

@@ -30,8 +30,6 @@ func TestAppendAtStoresAllOrNothing(t *testing.T) {
 	check("x", "wide --at 0", cli.ExitUsage, "requires --partition")
 	check("x", "wide --at 0 --partition 1 --receipt", cli.ExitOK, "1\t0\t1\t")
 
-	c.cluster.SetPlainOnly(true)
-	check("x", "t --at 3", 1, "mrctl cluster finalize")
 	if got := c.mustRun("", "read", "t"); got != "a\n\nb\n" {
 		t.Errorf("read = %q, want only the first input", got)
 	}

@@ -70,7 +70,6 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 	from := startCluster(t, 1)
 	to := startCluster(t, 1)
-	from.cluster.SetVersion(8)
 	c, err := client.Open(client.Config{Addrs: from.cluster.Addrs()})
 	if err != nil {
 		t.Fatal(err)
@@ -88,11 +87,16 @@ func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	from.mustRun("", "backup", dir, "--no-users")
-	if r := to.run(nil, "restore", dir); r.exitCode == 0 || !strings.Contains(r.stderr, "--no-compaction") {
-		t.Errorf("restore of a compacted topic into an old cluster = %+v, want a failure that suggests --no-compaction",
-			r)
-	}
 	to.mustRun("", "restore", dir, "--no-compaction")
+
+	c, err = client.Open(client.Config{Addrs: to.cluster.Addrs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	desc, err := c.Describe(t.Context(), "c", false)
+	if err = errors.Join(err, c.Close()); err != nil || desc.GetCompacting() {
+		t.Errorf("Describe() after restore --no-compaction = %v, %v, want a topic without compaction", desc, err)
+	}
 }
 
 func TestBackupJSONOutput(t *testing.T) {

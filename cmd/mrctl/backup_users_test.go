@@ -1,11 +1,12 @@
 package main
 
 import (
-	"os"
+	"encoding/json"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -33,10 +34,9 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 			t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
 		}
 
-		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
-		if err != nil || strings.Contains(string(manifest), "second") ||
-			!strings.Contains(string(manifest), "stored_key") {
-			t.Errorf("ReadFile(manifest.json) = %s, %v, want a stored_key and no plaintext password", manifest, err)
+		stored := storedAccess(t, dir)
+		if strings.Contains(stored, "second") || !strings.Contains(stored, "stored_key") {
+			t.Errorf("stored users = %s, want a stored_key and no plaintext password", stored)
 		}
 
 		to := startAuthFixture(t)
@@ -89,9 +89,9 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 			t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
 		}
 
-		b, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
-		if err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
-			t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
+		stored := storedAccess(t, dir)
+		if strings.Contains(stored, "stored_key") || !strings.Contains(stored, `"name":"keeper"`) {
+			t.Errorf("stored users = %s, want user keeper and no stored_key", stored)
 		}
 
 		to := startAuthFixture(t)
@@ -135,4 +135,14 @@ func TestRestoreGroupsAndDistinguishedNames(t *testing.T) {
 			t.Errorf("user list after restore --users add printed:\n%swant ada's old and new groups", got)
 		}
 	})
+}
+
+// storedAccess returns the users and ACLs of the backup in dir, as JSON.
+func storedAccess(t *testing.T, dir string) string {
+	t.Helper()
+	m, err := backup.Load(dir)
+	testkit.Must(t, err)
+	encoded, err := json.Marshal(m.Latest().Access)
+	testkit.Must(t, err)
+	return string(encoded)
 }

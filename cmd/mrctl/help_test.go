@@ -32,13 +32,7 @@ func validateExampleCommandLine(t *testing.T, line string) string {
 		args = args[:end]
 	}
 
-	root := newTestCommandTree()
-	find := root.Find
-	if shadowsGlobalPasswordFlag(root, args) {
-		find = root.Traverse
-	}
-
-	cmd, rest, err := find(args)
+	cmd, rest, err := newTestCommandTree().Find(args)
 	if err == nil {
 		err = cmd.ParseFlags(rest)
 	}

@@ -49,7 +49,6 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 
 	root := newRootCommand(o)
 	root.SetArgs(args)
-	root.TraverseChildren = shadowsGlobalPasswordFlag(root, args)
 	root.SetIn(stdin)
 	root.SetOut(o.Stdout)
 	root.SetErr(o.Stderr)
@@ -83,18 +82,6 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 		fmt.Fprintf(o.Stderr, "Try \"%s --help\".\n", cmd.CommandPath())
 	}
 	return code
-}
-
-// shadowsGlobalPasswordFlag reports whether the subcommand in args has its own --password-file
-// flag, as "user create" does. The command line can then hold both that flag and the global
-// --password-file. To distinguish them, mrctl must parse the flags before the subcommand name
-// separately.
-func shadowsGlobalPasswordFlag(root *cobra.Command, args []string) bool {
-	cmd, _, err := root.Find(args)
-	return err == nil &&
-		cmd.Flags().Lookup(security.PasswordFileFlagName) !=
-			root.PersistentFlags().Lookup(security.PasswordFileFlagName) &&
-		cmd.Flags().Lookup(security.PasswordFileFlagName) != nil
 }
 
 func newRootCommand(o *cli.Options) *cobra.Command {

@@ -133,9 +133,6 @@ func TestQueueUsageErrors(t *testing.T) {
 	if r := f.runAs("", "", "", "queue", "work", "q", "--", "./missing", "$(cat)"); strings.Contains(r.stderr, "warn") {
 		t.Errorf("stderr = %q, want no warning about the command's arguments", r.stderr)
 	}
-
-	// Like an earlier release, the fake cluster has no QueueService.
-	f.want("queue list", 1, "mrctl cluster finalize")
 }
 
 func TestQueuePauseAndDelay(t *testing.T) {

@@ -70,19 +70,3 @@ func TestTopicCompactionCommands(t *testing.T) {
 		}
 	})
 }
-
-func TestTopicSettingsFailOnOlderRelease(t *testing.T) {
-	c := startCluster(t, 1)
-	c.cluster.SetPlainOnly(true)
-	for _, args := range []string{
-		"create a --config segment.ms=1",
-		"create b --config cleanup.policy=compact",
-		"alter a --config segment.ms=1",
-		"alter b --compaction on",
-	} {
-		r := c.run(nil, strings.Fields("topic "+args)...)
-		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "earlier release") {
-			t.Errorf("mrctl topic %s on an old cluster = %+v, want ExitFailed with 'earlier release'", args, r)
-		}
-	}
-}

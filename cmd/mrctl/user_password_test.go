@@ -21,7 +21,6 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthFixture(t)
 		newFile := g.writeFile("new", "second")
-		const ambiguous = "could be your login password or the new password"
 		for i, tt := range []struct {
 			loginFromEnv bool
 			line         string
@@ -41,20 +40,10 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 			{true, "user create NAME --new-password-file COPY", cli.ExitOK, "is the same as the password of root",
 				g.rootPasswordFile},
 
-			{true, "user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-			{true, "--user root user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-			{false, "--user root --password-file ROOT user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-			{false, "user --password-file ROOT create NAME --user root --password-file NEW", cli.ExitOK, "", newFile},
-
-			{true, "user create NAME --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-			{false, "user create --password-file=NEW --user=root NAME", cli.ExitUsage, ambiguous, ""},
-			{true, "--user root user create NAME --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-			{true, "user create NAME --password-file COPY", cli.ExitUsage, ambiguous, ""},
-			{true, "user password user0 --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-			{true, "user password user0 --password-file ROOT", cli.ExitUsage, ambiguous, ""},
+			{false, "user create NAME --user root --password-file ROOT", cli.ExitUsage, "--new-password-file", ""},
+			{true, "user create NAME --password-file NEW", cli.ExitUsage, "--new-password-file", ""},
+			{true, "user password user0 --password-file ROOT", cli.ExitUsage, "--new-password-file", ""},
 			{true, "user create NAME --new-password-file=", cli.ExitUsage, "needs a file name", ""},
-			{true, "--password-file ROOT user create NAME --password-file NEW --generate",
-				cli.ExitUsage, "both before and after", ""},
 		} {
 			t.Setenv("MULTIRAFT_USER", "")
 			t.Setenv("MULTIRAFT_PASSWORD_FILE", "")
@@ -81,10 +70,9 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 	})
 }
 
-// TestOnlyPasswordFileShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
-// global flag. Such a flag would change its meaning with its position on the command line. The only
-// exceptions are the --password-file flags of "user create" and "user password".
-func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
+// TestNoFlagShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
+// global flag. Such a flag would change its meaning with its position on the command line.
+func TestNoFlagShadowsGlobalFlag(t *testing.T) {
 	root := newTestCommandTree()
 	var shadows []string
 	walkCommandTree(root, func(cmd *cobra.Command) {
@@ -95,10 +83,8 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 		})
 	})
 
-	got := strings.Join(shadows, ", ")
-	if got != "mrctl user create --password-file, mrctl user password --password-file" {
-		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password",
-			got)
+	if len(shadows) > 0 {
+		t.Errorf("flags that shadow a global flag = %q, want none", shadows)
 	}
 }
 

@@ -11,8 +11,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const distinguishedNameMinClusterVersion = 11
-
 // distinguishedNamePattern matches a name with a common attribute of a certificate's subject. Only the
 // cluster parses such a name.
 var distinguishedNamePattern = regexp.MustCompile(`(?i)(^|[,+]) *(CN|OU?|DC|UID) *=`)
@@ -100,7 +98,8 @@ func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersR
 
 	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
 	if distinguishedNamePattern.MatchString(name) {
-		return distinguishedNameNote(name, users.GetVersion())
+		return fmt.Sprintf("the ACL applies to a client certificate only if %q is its whole subject, in this order",
+			name)
 	}
 
 	if name == "*" {
@@ -121,14 +120,6 @@ func MissingUserNote(what, name string, users *multiraftv1.ListUsersResponse) st
 
 	return fmt.Sprintf("there is no user named %q; until there is, %s applies only to a "+
 		"client certificate or an OAuth token with exactly this name", name, what)
-}
-
-func distinguishedNameNote(name string, clusterVersion uint32) string {
-	note := fmt.Sprintf("the ACL applies to a client certificate only if %q is its whole subject, in this order", name)
-	if clusterVersion < distinguishedNameMinClusterVersion {
-		note += "; it has no effect on certificates until the upgrade is finalized (mrctl cluster finalize)"
-	}
-	return note
 }
 
 func unknownGroupNote(group string, users *multiraftv1.ListUsersResponse) string {

@@ -57,17 +57,15 @@ func FuzzParsePatternAndPrincipal(f *testing.F) {
 func TestNoteForDistinguishedName(t *testing.T) {
 	for _, c := range []struct {
 		principal string
-		version   uint32
 		wantEnd   string
 	}{
-		{"User:CN=eve,O=Shop", 11, "its whole subject, in this order"},
-		{"User:CN=eve,O=Shop", 10, "(mrctl cluster finalize)"},
-		{"User:eve", 11, "with exactly this name"},
+		{"User:CN=eve,O=Shop", "its whole subject, in this order"},
+		{"User:eve", "with exactly this name"},
 	} {
 		note := UnknownUserNote(&multiraftv1.AccessRule{Principal: c.principal},
-			&multiraftv1.ListUsersResponse{Version: c.version})
+			&multiraftv1.ListUsersResponse{})
 		if !strings.HasSuffix(note, c.wantEnd) {
-			t.Errorf("UnknownUserNote(%s) at version %d = %q, want the end %q", c.principal, c.version, note, c.wantEnd)
+			t.Errorf("UnknownUserNote(%s) = %q, want the end %q", c.principal, note, c.wantEnd)
 		}
 	}
 }

@@ -51,8 +51,7 @@ func Candidates(user, clientID string) [8]Entity {
 	}
 }
 
-// IsInUserRecord reports whether the limit is stored as part of the user, as it was before cluster
-// version 11.
+// IsInUserRecord reports whether the limit is stored as part of the user.
 func (e Entity) IsInUserRecord(k Key) bool { return !e.HasClientID && k.IsByteRate() }
 
 // Validate checks the entity, except for the rules of user names.

@@ -155,8 +155,6 @@ func (a *assessment) assessReport() {
 		a.add(Failure, "is not being copied", silence, StartCopier)
 	case !HasCurrentReport(a.topic):
 		a.add(Pending, "has an unknown lag", silence, StartCopier)
-	case !report.GetAssessed():
-		a.add(Pending, "has not been checked", "its copier is of an earlier release", "")
 	}
 }
 

@@ -41,10 +41,6 @@ func (a *assessment) assessGroups(o *Observation) {
 		a.risks = append(a.risks, found...)
 	}
 
-	if o.MayExpire && hasUnread && !a.topic.GetPromoted() {
-		a.add(Blocker, "could lose unread records to retention",
-			"the cluster version cannot hold retention after a promotion", Finalize)
-	}
 }
 
 func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, ok bool) {

@@ -49,7 +49,6 @@ func TestAssessObservation(t *testing.T) {
 		{func(o *Observation) { o.Partitions[0].Start-- }, Adjustable, "has deleted"},
 		{func(o *Observation) { o.IsSourceWritten = true }, Pending, "still being written"},
 		{func(o *Observation) { o.ChangedSettings = []string{"retention.ms"} }, Adjustable, "retention.ms"},
-		{func(o *Observation) { o.MayExpire = true }, Blocker, "retention"},
 		{func(o *Observation) { o.Groups[0].HasSourceMembers = true }, Note, "members at the source"},
 		{offset(6, 5, Copied), Adjustable, "offset 5 here and offset 6"},
 		{offset(6, NoOffset, UnknownOrigin), Adjustable, "no offset here"},
@@ -76,7 +75,6 @@ func TestAssessNeedsCurrentReport(t *testing.T) {
 	}{
 		{&multiraftv1.MirroredTopic{Report: clean}, Note},
 		{&multiraftv1.MirroredTopic{}, Pending},
-		{&multiraftv1.MirroredTopic{Report: &multiraftv1.MirrorTopicReport{}}, Pending},
 		{&multiraftv1.MirroredTopic{Report: clean, ReportAgeMs: 30_000}, Pending},
 		{&multiraftv1.MirroredTopic{Report: clean, ReportAgeMs: 60_000}, Failure},
 	} {

@@ -14,8 +14,6 @@ type Observation struct {
 
 	HasSettings     bool
 	ChangedSettings []string // names of the settings whose values differ
-	// MayExpire is true if retention could delete copied records right after the promotion.
-	MayExpire bool
 
 	HasGroups bool
 	Groups    []Group // the selected consumer groups with offsets in the topic, in either cluster

@@ -22,8 +22,6 @@ const (
 	FollowAgainOrMove Remedy = FollowAgain + ", move the remaining producers, and produce their records again here"
 	CheckSource       Remedy = "check bootstrap.servers. If the source was rebuilt, " + Resync
 	KeepOrDelete      Remedy = "keep the topic with `mrctl mirror promote %s --force`, or run `mrctl topic delete %s`"
-	// CopyAgain is for a cluster version without Resync.
-	CopyAgain Remedy = "delete the topic, so that it is copied again: `mrctl topic delete %s`"
 
 	RaiseTombstoneRetention Remedy = "raise delete.retention.ms at the source, until the copier has caught up"
 

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -59,8 +60,21 @@ func (c *Pair) DescribeBoth(ctx context.Context) (*source.Metadata, *multiraftv1
 
 // ListMirrors returns the mirrored topics of this cluster.
 func (c *Pair) ListMirrors(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
+	return ListMirrors(ctx, c.Local)
+}
+
+// ListMirrors returns the mirrored topics of the cluster local. It refuses a cluster whose version
+// is too old to store everything that a copy needs.
+func ListMirrors(ctx context.Context, local *client.Client) (*multiraftv1.ListMirrorsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return c.Local.Mirrors().List(ctx)
+	mirrors, err := local.Mirrors().List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := clusterversion.Check(mirrors.GetClusterVersion(), client.UpgradeIncomplete); err != nil {
+		return nil, err
+	}
+	return mirrors, nil
 }

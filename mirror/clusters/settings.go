@@ -60,11 +60,8 @@ func SettingsToCopy(
 		}
 	}
 
-	// A mirror that an earlier release started must keep running until the upgrade is finalized.
-	if CopiesSchemaSettings(cluster) {
-		for name, value := range schemaSettingChanges(rules, nil) {
-			changes = append(changes, &metav1.TopicSetting{Name: name, Value: &value})
-		}
+	for name, value := range schemaSettingChanges(rules, nil) {
+		changes = append(changes, &metav1.TopicSetting{Name: name, Value: &value})
 	}
 
 	_, normalized, err := settings.ApplyChanges(settings.TopicProperties{

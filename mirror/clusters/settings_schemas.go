@@ -7,16 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // The settings for schema validation are copied by their effect. A source may list a setting under two
 // names, of which only one is set, or omit it while it has the default.
-
-// CopiesSchemaSettings reports whether the cluster's version supports the settings for schema validation.
-func CopiesSchemaSettings(cluster *multiraftv1.ListMirrorsResponse) bool {
-	return raftcore.Version(cluster.GetClusterVersion()).Has(raftcore.FeatureSchemaValidation)
-}
 
 // schemaSettings spells out rules with Confluent's names.
 func schemaSettings(rules schemarules.Rules) map[string]string {

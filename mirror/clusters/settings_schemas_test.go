@@ -23,14 +23,12 @@ func TestChangeFromComparesSchemaRules(t *testing.T) {
 	}
 }
 
-func TestSchemaSettingsAreCopiedAfterFinalize(t *testing.T) {
+func TestSchemaSettingsAreCopied(t *testing.T) {
 	const name = "confluent.value.schema.validation"
 	described := []kmsg.DescribeConfigsResponseResourceConfig{{Name: name, Value: new("true")}}
 
-	for version, want := range map[uint32]string{10: "", 11: "true"} {
-		cluster := &multiraftv1.ListMirrorsResponse{RecordBytesMax: 1 << 20, ClusterVersion: version}
-		if got, err := SettingsToCopy(described, cluster); err != nil || got[name] != want {
-			t.Errorf("SettingsToCopy() at cluster version %d = %v, %v, want %s=%q", version, got, err, name, want)
-		}
+	cluster := &multiraftv1.ListMirrorsResponse{RecordBytesMax: 1 << 20, ClusterVersion: 11}
+	if got, err := SettingsToCopy(described, cluster); err != nil || got[name] != "true" {
+		t.Errorf("SettingsToCopy() = %v, %v, want %s=true", got, err, name)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // PlanTopic returns an empty copy of a source topic.
@@ -36,11 +35,6 @@ func (c *Pair) PlanTopic(
 		t.FirstOffsets = append(t.FirstOffsets, starts[p.TopicPartition])
 	}
 	return t, nil
-}
-
-// SupportsRepair reports whether the cluster version has raftcore.FeatureMirrorRepair.
-func SupportsRepair(cluster *multiraftv1.ListMirrorsResponse) bool {
-	return raftcore.Version(cluster.GetClusterVersion()).Has(raftcore.FeatureMirrorRepair)
 }
 
 // Following returns the topics that have not been promoted.

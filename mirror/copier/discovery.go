@@ -76,7 +76,7 @@ func (d *discovery) update(
 			errs[i] = d.followWithExisting(ctx, meta, mirrors, p)
 		}
 		if errs[i] == nil && p.mirrored != nil {
-			d.hasSelection[p.mirrored.GetTopicId()] = clusters.SupportsRepair(mirrors)
+			d.hasSelection[p.mirrored.GetTopicId()] = true
 		}
 		d.failures[p.source.Name] = d.failures[p.source.Name].after(errs[i])
 	}
@@ -170,8 +170,7 @@ func (d *discovery) updateTopic(
 	}
 
 	stored := p.mirrored.GetSource().GetSelection()
-	if clusters.SupportsRepair(cluster) && !proto.Equal(stored, d.selection) &&
-		(stored == nil || !d.hasSelection[p.mirrored.GetTopicId()]) {
+	if !proto.Equal(stored, d.selection) && (stored == nil || !d.hasSelection[p.mirrored.GetTopicId()]) {
 		req := &multiraftv1.StartMirrorRequest{
 			TopicId:         p.mirrored.GetTopicId(),
 			Source:          proto.CloneOf(p.mirrored.GetSource()),
@@ -254,7 +253,8 @@ func (d *discovery) followWithExisting(
 	if err := d.startUnusedPartitions(ctx, p, ends); err != nil {
 		return err
 	}
-	if err := d.Local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.Identify(p.source, d.selection)); err != nil {
+	req := &multiraftv1.StartMirrorRequest{TopicId: p.local.GetTopicId(), Source: meta.Identify(p.source, d.selection)}
+	if err := d.Local.Mirrors().StartWith(ctx, req); err != nil {
 		return err
 	}
 	d.logger.Info("existing topic now follows the source", "topic", p.source.Name)

@@ -29,12 +29,10 @@ const (
 // partitionCopier copies the records of one partition.
 type partitionCopier struct {
 	*pipeline
-	topic  *multiraftv1.MirroredTopic
-	index  int
-	limits clusters.SizeLimits
-	// canRecordCause is true if the cluster version stores the cause of a fault.
-	canRecordCause bool
-	tracker        partitionTracker
+	topic   *multiraftv1.MirroredTopic
+	index   int
+	limits  clusters.SizeLimits
+	tracker partitionTracker
 }
 
 func (p *partitionCopier) currentSlots() slots {
@@ -234,13 +232,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *s
 func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item, isInBacklog bool) error {
 	status := p.tracker.status()
 	isRecorded := time.Since(status.compactedGapAt) < RoundInterval
-	if isRecorded || !status.exceededTombstoneRetention() && !(isInBacklog && p.canRecordCause) {
-		return nil
-	}
-
-	// An earlier cluster version would store the fault as missed records.
-	if !p.canRecordCause {
-		p.tracker.setCompactedGap(false)
+	if isRecorded || !status.exceededTombstoneRetention() && !isInBacklog {
 		return nil
 	}
 
@@ -250,7 +242,7 @@ func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []conver
 		ToOffset:   items[len(items)-1].End,
 	})
 	if err == nil {
-		p.tracker.setCompactedGap(true)
+		p.tracker.setCompactedGap()
 	}
 	return err
 }

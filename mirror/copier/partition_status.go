@@ -42,7 +42,6 @@ type partitionStatus struct {
 
 	tombstoneRetention tombstoneRetention
 	compactedGapAt     time.Time // when a compacted gap was last found
-	mayLackTombstones  bool      // a compacted gap could not be recorded as a fault
 }
 
 func (s *partitionStatus) lag() int64 { return max(0, s.sourceEnd-max(s.end, s.sourceStart)) }
@@ -222,9 +221,6 @@ func (t *partitionTracker) setTombstoneRetention(r tombstoneRetention) {
 	t.update(func(s *partitionStatus) { s.tombstoneRetention = r })
 }
 
-func (t *partitionTracker) setCompactedGap(isRecorded bool) {
-	t.update(func(s *partitionStatus) {
-		s.compactedGapAt = time.Now()
-		s.mayLackTombstones = !isRecorded
-	})
+func (t *partitionTracker) setCompactedGap() {
+	t.update(func(s *partitionStatus) { s.compactedGapAt = time.Now() })
 }

@@ -115,21 +115,17 @@ func partitionRisks(topic string, statuses []*partitionStatus) (risks safety.Ris
 
 func tombstoneRisks(topic string, statuses []*partitionStatus) safety.Risks {
 	for i, s := range statuses {
-		if !s.mayLackTombstones && !s.exceedsTombstoneRetention(RoundInterval) {
+		if !s.exceedsTombstoneRetention(RoundInterval) {
 			continue
 		}
 
-		r := safety.Risk{
+		return safety.Risks{{
 			Severity: safety.Failure,
 			What:     fmt.Sprintf("mirrored topic %s may keep keys that the source has deleted", topic),
 			Why: fmt.Sprintf("partition %d has lagged for longer than delete.retention.ms, so the source may "+
 				"remove tombstones before they are copied", i),
 			Try: safety.RaiseTombstoneRetention.For(topic),
-		}
-		if s.mayLackTombstones {
-			r.Try = safety.CopyAgain.For(topic)
-		}
-		return safety.Risks{r}
+		}}
 	}
 	return nil
 }

@@ -67,7 +67,6 @@ type copier struct {
 	*clusters.Pair
 	cfg             Config
 	sourceClusterID string // as of the start
-	canRepair       bool   // the cluster version has raftcore.FeatureMirrorRepair
 	discovery       discovery
 	pool            copierPool
 	verifier        keyVerifier
@@ -196,8 +195,7 @@ func (c *copier) refreshLocalGroups(ctx context.Context) error {
 	return err
 }
 
-// deleteOffsets deletes the copied offsets that the source no longer has. Before cluster version 10,
-// they stay, and a promotion reports them.
+// deleteOffsets deletes the copied offsets that the source no longer has.
 func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 	isRead := map[string]bool{}
 	for _, g := range read {
@@ -206,7 +204,7 @@ func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 
 	deleted := c.last.groupPairs.DeletedAtSource()
 	maps.DeleteFunc(deleted, func(name string, _ []*multiraftv1.OffsetToCommit) bool { return !isRead[name] })
-	if len(deleted) == 0 || !c.canRepair {
+	if len(deleted) == 0 {
 		return nil
 	}
 
@@ -303,7 +301,6 @@ func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *
 	}
 
 	c.last.excluded = c.discovery.excluded
-	c.canRepair = clusters.SupportsRepair(mirrors)
 	c.pool.update(ctx, c.last.topics, mirrors)
 	c.verifier.startNext(ctx, c.last.topics, clusters.LimitsOf(mirrors))
 }

@@ -112,7 +112,6 @@ type copierKey struct {
 	startMillis int64
 	recovery    uint64
 	limits      clusters.SizeLimits
-	canRepair   bool
 	hasDiverged bool
 	skippedTo   int64
 }
@@ -138,7 +137,6 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multi
 				startMillis: t.GetStartMs(),
 				recovery:    cluster.GetRecovery(),
 				limits:      clusters.LimitsOf(cluster),
-				canRepair:   clusters.SupportsRepair(cluster),
 				hasDiverged: clusters.HasDiverged(t.MirroredTopic, i),
 				skippedTo:   clusters.SkippedRange(t.MirroredTopic, i).GetToOffset(),
 			}
@@ -168,7 +166,6 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multi
 func (p *copierPool) start(ctx context.Context, t *multiraftv1.MirroredTopic, key copierKey) runningCopier {
 	ctx, stop := context.WithCancel(ctx)
 	c := &partitionCopier{pipeline: p.pipeline, topic: t, index: int(key.Index), limits: key.limits}
-	c.canRecordCause = key.canRepair
 	c.tracker.setTombstoneRetention(p.retentions[key.TopicID])
 	if key.hasDiverged {
 		c.tracker.setDiverged()

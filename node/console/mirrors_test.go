@@ -20,7 +20,9 @@ func TestMirrorsPageShowsReports(t *testing.T) {
 
 		id := r.createTopic("orders")
 		mirrors := r.client.Mirrors()
-		must(t, mirrors.Start(r.ctx, id, &multiraftv1.MirrorSource{ClusterId: "old", TopicId: make([]byte, 16)}))
+		must(t, mirrors.StartWith(r.ctx, &multiraftv1.StartMirrorRequest{
+			TopicId: id, Source: &multiraftv1.MirrorSource{ClusterId: "old", TopicId: make([]byte, 16)},
+		}))
 		r.awaitPageContains("/mirrors", ">following<")
 		r.awaitPageContains("/topic?name=orders", "read-only mirror")
 		r.assertPageContains(409, "read-only mirror", "/append", url.Values{"name": {"orders"}})

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -14,7 +15,6 @@ import (
 
 // clusterState is the part of a cluster's metadata that a plan depends on.
 type clusterState struct {
-	version raftcore.Version
 	// nodeCount includes bootstrap nodes that have not registered yet, so that a run during the
 	// cluster's first start does not choose a low replication factor.
 	nodeCount uint32
@@ -63,7 +63,10 @@ func (s *clusterState) readStatus(ctx context.Context, c *client.Client) error {
 		return err
 	}
 
-	s.version = raftcore.Version(status.GetVersion())
+	if err := clusterversion.Check(status.GetVersion(), client.UpgradeIncomplete); err != nil {
+		return err
+	}
+
 	for _, n := range status.GetNodes() {
 		if n.GetDraining() {
 			s.drainingNodeCount++

@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -40,7 +39,7 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 		config[topicsetting.RetentionMs] = formatLimit(0)
 		config[topicsetting.RetentionBytes] = formatLimit(0)
 		_, err = r.client.AlterTopicWith(ctx, RecordTopic, client.TopicChange{Settings: config})
-	case !live.GetCompacting() && cluster.version.Has(raftcore.FeatureCompaction):
+	case !live.GetCompacting():
 		// The topic was created before the cluster supported compaction.
 		err = r.client.SetCompaction(ctx, RecordTopic, true)
 	}

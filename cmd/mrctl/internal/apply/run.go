@@ -14,7 +14,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 const (
@@ -101,15 +100,12 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 		return nil, err
 	}
 
-	// Releases before cluster version 9 had no "mrctl apply". Their Helm chart created topics and
-	// users without a record, and an upgrade with the same values must not change those.
-	adopts := r.Adopt || cluster.version < raftcore.Version9
 	return &planner{
 		file:      r.file,
 		record:    record,
 		cluster:   cluster,
 		loginUser: r.LoginUser,
-		adopts:    adopts,
+		adopts:    r.Adopt,
 		enforces:  r.Enforce,
 		prunes:    r.Prune,
 		registry:  r.Registry,
@@ -118,7 +114,7 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 }
 
 // readOtherKinds reads only what the plan needs, because each kind requires more of the cluster: a
-// permission, a cluster version or a port.
+// permission or a port.
 func (r *runner) readOtherKinds(ctx context.Context, cluster *clusterState, record *record) error {
 	if len(r.file.users)+len(record.users)+len(r.file.userGroups)+len(record.userGroups)+
 		len(r.file.quotas)+len(record.quotas) > 0 {

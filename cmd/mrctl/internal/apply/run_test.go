@@ -2,7 +2,6 @@ package apply
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -121,13 +119,6 @@ func TestApplyAdoptsOnFirstRun(t *testing.T) {
 func TestFirstRunChangesExistingItems(t *testing.T) {
 	clusterTest(t, func(t *testing.T) {
 		f := startFixture(t, 1)
-		testkit.Eventually(t, "the cluster has its final version", func() error {
-			if v := f.state().version; v < raftcore.Version9 {
-				return fmt.Errorf("the version is %d", v)
-			}
-			return nil
-		})
-
 		f.flags = []string{"--name", "client"}
 		f.mustApply("topics: [{name: orders, retention: 7d}]", "create")
 		testkit.Must(t, f.client.CreateUser(t.Context(), "shop", "two", client.Allow("shop", "read", "topic:a")))
@@ -283,7 +274,9 @@ func TestApplyKeepsRaisedRecordReplicas(t *testing.T) {
 func TestApplyRepairsAutoCreatedRecordTopic(t *testing.T) {
 	clusterTest(t, func(t *testing.T) {
 		f := startFixture(t, 1)
-		_, _, err := f.client.CreateTopicWith(t.Context(), RecordTopic, 4, 1, client.Retention{Age: time.Hour})
+		_, _, err := f.client.CreateTopicOf(t.Context(), client.NewRequestID(), client.NewTopic{
+			Name: RecordTopic, Partitions: 4, Replicas: 1, Retention: client.Retention{Age: time.Hour},
+		})
 		testkit.Must(t, err)
 
 		f.mustApply(shopFile, shopCreation...)

@@ -176,9 +176,6 @@ func findMultiraftd() (string, error) {
 // the cluster-wide defaults, on which its topics may have relied.
 func acceptLargestBatches(ctx context.Context, c *client.Client) error {
 	_, err := c.AlterClusterDefaults(ctx, map[string]string{settings.MessageMaxBytes: fmt.Sprint(math.MaxInt32)})
-	if errors.Is(err, client.UpgradeIncomplete) {
-		return nil // --multiraftd names an earlier release, which has no such default
-	}
 	return err
 }
 

@@ -20,7 +20,6 @@ import (
 // newLargeBackup returns a backup with two restore points, each in its own file.
 func newLargeBackup(t *testing.T) (dir string, m *backup.Manifest) {
 	cluster := startCluster(t)
-	cluster.SetVersion(11) // earlier versions keep a single manifest
 	cluster.CreateTopic("a", 1)
 	for g := range 600 {
 		cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{

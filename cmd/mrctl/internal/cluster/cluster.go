@@ -172,7 +172,7 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 				h := &clusterHealth{
 					Healthy:          resp.GetHealthy(),
 					UnhealthyReasons: output.ConvertHealthReasons(resp.GetReasons()),
-					Problems:         output.ConvertProblems(resp.GetProblems(), resp.GetReasons()),
+					Problems:         output.ConvertHealthReasons(resp.GetProblems()),
 					Notes:            output.ConvertHealthReasons(resp.GetNotes()),
 				}
 

@@ -246,7 +246,7 @@ func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) 
 
 	v.CanStop = resp.GetCanStop()
 	v.BlockingReasons = output.ConvertHealthReasons(resp.GetReasons())
-	v.Problems = output.ConvertProblems(resp.GetProblems(), resp.GetReasons())
+	v.Problems = output.ConvertHealthReasons(resp.GetProblems())
 	v.Notes = output.ConvertHealthReasons(resp.GetNotes())
 	return err
 }

@@ -159,7 +159,6 @@ type partitionLag struct {
 	EstimatedCatchUpSeconds *int64 `json:"catches_up_seconds"`
 
 	// LogEndOffset, LagRecords and LagSeconds stop at an open transaction, and these fields do not.
-	// They are null if the coordinator runs an earlier release.
 	HighWatermark   *int64 `json:"high_watermark"`
 	TotalLagRecords *int64 `json:"total_lag"`
 	TotalLagSeconds *int64 `json:"total_lag_seconds"`

@@ -27,15 +27,6 @@ func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	return reasons
 }
 
-// ConvertProblems returns the problems merged by cause. A node of an earlier release does not merge
-// them, so its reasons stand in.
-func ConvertProblems(problems, reasons []*multiraftv1.HealthReason) []HealthReason {
-	if len(problems) == 0 {
-		return ConvertHealthReasons(reasons)
-	}
-	return ConvertHealthReasons(problems)
-}
-
 // WriteHealthReasons prints each problem with its cause and suggested fix.
 func WriteHealthReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {

@@ -320,10 +320,6 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	if err != nil {
 		return err
 	}
-	if a.compression != client.NoCompression && !p.Compresses() {
-		fmt.Fprintln(t.stderr, "mrctl: storing records uncompressed: "+
-			"the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
-	}
 
 	a.findSchemas(open, c)
 	feeding, stop := context.WithCancelCause(ctx)

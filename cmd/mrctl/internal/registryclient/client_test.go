@@ -46,8 +46,7 @@ func TestDeriveURL(t *testing.T) {
 		{"127.0.0.1:32768", container, false, "forwarded to the node's port 7070"},
 		{"a:7071", &multiraftv1.DescribeRegistryResponse{ClientPort: 7071, HttpPort: 80}, false, "http://a:80/"},
 		{"a:7071", &multiraftv1.DescribeRegistryResponse{ClientPort: 7071}, false, "no --http-addr"},
-		{"[::1]:7073", nil, true, "https://[::1]:7093/registry"},
-		{"127.0.0.1:17071", nil, false, "0.5.0 or earlier"},
+		{"[::1]:7073", container, true, "https://[::1]:7093/registry"},
 	} {
 		if got, err := deriveURL(c.addr, c.ports, c.usesTLS); !strings.Contains(fmt.Sprint(got, err), c.want) {
 			t.Errorf("deriveURL(%s, %v) = %q, %v, want %q", c.addr, c.ports, got, err, c.want)

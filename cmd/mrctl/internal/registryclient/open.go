@@ -98,8 +98,8 @@ func askForPorts(ctx context.Context, o cli.Options, addr string) (*multiraftv1.
 	return ports, errors.Join(err, c.Close())
 }
 
-// deriveURL returns the registry's URL on the node at addr. ports may be nil. It does not guess, because
-// another cluster's registry has other schemas under the same IDs.
+// deriveURL returns the registry's URL on the node at addr. It does not guess, because another
+// cluster's registry has other schemas under the same IDs.
 func deriveURL(addr string, ports *multiraftv1.DescribeRegistryResponse, usesTLS bool) (string, error) {
 	node := url.URL{Scheme: "http", Host: addr, Path: "/registry"}
 	if usesTLS {
@@ -110,17 +110,15 @@ func deriveURL(addr string, ports *multiraftv1.DescribeRegistryResponse, usesTLS
 	switch {
 	case err != nil:
 		return "", errors.New("the address has no port")
-	case ports != nil && ports.GetHttpPort() == 0:
+	case ports.GetHttpPort() == 0:
 		return "", errors.New("the node has no --http-addr")
-	case ports != nil && int(ports.GetClientPort()) == port:
+	case int(ports.GetClientPort()) == port:
 		port = int(ports.GetHttpPort())
 	case port >= firstClientPort && port < firstClientPort+localNodesMax:
 		port += firstHTTPPort - firstClientPort // also the ports that the Compose file publishes
-	case ports != nil:
+	default:
 		return "", fmt.Errorf("port %d is forwarded to the node's port %d, and the registry listens on its port %d",
 			port, ports.GetClientPort(), ports.GetHttpPort())
-	default:
-		return "", errors.New("the node runs release 0.5.0 or earlier, which does not report its HTTP port")
 	}
 
 	node.Host = net.JoinHostPort(node.Hostname(), strconv.Itoa(port))

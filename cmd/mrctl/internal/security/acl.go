@@ -354,9 +354,6 @@ deny before PRINCIPAL as "mrctl acl list" does.
 					texts = append(texts, formatACL(r))
 				}
 
-				if len(texts) == 0 { // older nodes return only a count, not the removed ACLs
-					texts = []string{quote.Printable(strings.Join(args, " "))}
-				}
 				return result.print(o, cmd, "removed", texts...)
 			})
 		},

@@ -185,9 +185,7 @@ func (a *alterOptions) changesSettings() bool {
 }
 
 // alterTopic applies the changes requested with "mrctl topic alter". It changes the partition count
-// and the replication factor before anything else, because the cluster may reject them. Each of
-// those two changes gets its own request. In a combined request, an older node would silently
-// ignore the field that it does not know.
+// and the replication factor before anything else, because the cluster may reject them.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	implicitRetention := implicitRetentionCheck{topic: a.topic, change: a.change}
 	if err := implicitRetention.confirm(o, cmd); err != nil {

@@ -132,24 +132,7 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 		t.Compacting = new(true)
 	}
 
-	id, ready, err = c.CreateTopicOf(ctx, requestID, t)
-	if err != nil || len(t.Settings) == 0 || t.Compacting != nil {
-		return id, ready, err
-	}
-
-	// Read the topic back to check that it has its settings, because nodes of the first multiraftd
-	// release silently ignore topic settings. If an ACL denies the read, no check is needed: the
-	// first release has no ACLs, so the nodes must be newer.
-	switch desc, err := c.Describe(ctx, t.Name, false, 0); {
-	case err != nil && !errors.Is(err, client.NotAllowed):
-		return id, ready, fmt.Errorf("the topic was created, but its settings could not be checked: %w", err)
-	case desc.GetTopicId() == id && len(desc.GetSettings()) == 0:
-		return id, ready, errors.New("the topic was created without its settings, because a node runs an earlier " +
-			"release that does not support them; upgrade all nodes, then run mrctl cluster finalize and " +
-			"mrctl topic alter")
-	}
-
-	return id, ready, nil
+	return c.CreateTopicOf(ctx, requestID, t)
 }
 
 func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, ready bool) error {
