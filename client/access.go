@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -85,10 +84,7 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		req.Rules = rules
 	}
 
-	err := c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		_, err := s.CreateUser(ctx, req)
-		return err
-	})
+	_, err := callRPC(ctx, &c.rpcClient, op, multiraftv1.AccessServiceClient.CreateUser, req)
 	if isRetryRejected(err, UserExists) {
 		return &Error{
 			Op:     op,
@@ -110,80 +106,60 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 		return err
 	}
 
-	return c.rpcClient.callAccessService(ctx, "change the password of user "+name,
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
-			return err
-		})
+	_, err = callRPC(ctx, &c.rpcClient, "change the password of user "+name,
+		multiraftv1.AccessServiceClient.AlterUser, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
+	return err
 }
 
 // SetUserGroups replaces the groups of a user. The ACLs for Group:NAME then apply to the user, however it
 // logs in.
 func (c *Client) SetUserGroups(ctx context.Context, name string, groups []string) error {
-	return c.rpcClient.callAccessService(ctx, "set the groups of user "+name,
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{
-				Name: name, Groups: &multiraftv1.UserGroups{Names: groups},
-			})
-			return err
+	_, err := callRPC(ctx, &c.rpcClient, "set the groups of user "+name,
+		multiraftv1.AccessServiceClient.AlterUser, &multiraftv1.AlterUserRequest{
+			Name: name, Groups: &multiraftv1.UserGroups{Names: groups},
 		})
+	return err
 }
 
 // SetQuota limits the combined produce and consume byte rates of a user's clients on each node. An
 // empty name sets the default quota, which applies to users without their own quota and to
 // unauthenticated clients.
 func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQuota) error {
-	return c.rpcClient.callAccessService(ctx, "set the quota for "+cmp.Or(name, "all users"),
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
-			return err
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "set the quota for "+cmp.Or(name, "all users"),
+		multiraftv1.AccessServiceClient.AlterUser, &multiraftv1.AlterUserRequest{Name: name, Quota: q})
+	return err
 }
 
 // AlterQuota sets the limits in q, and removes those whose value is 0. Other limits of the same user and
 // client ID keep their values. [Client.ListUsers] returns the quotas.
 func (c *Client) AlterQuota(ctx context.Context, q *multiraftv1.ClientQuota) error {
-	return c.rpcClient.callAccessService(ctx, "change a quota",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			_, err := s.AlterQuota(ctx, &multiraftv1.AlterQuotaRequest{Quota: q})
-			return err
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "change a quota", multiraftv1.AccessServiceClient.AlterQuota,
+		&multiraftv1.AlterQuotaRequest{Quota: q})
+	return err
 }
 
 // DeleteUser deletes a user with its ACLs and quotas. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (deletedACLs uint32, err error) {
-	err = c.rpcClient.callAccessService(ctx, "delete user "+name,
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name})
-			deletedACLs = resp.GetRules()
-			return err
-		})
+	resp, err := callRPC(ctx, &c.rpcClient, "delete user "+name, multiraftv1.AccessServiceClient.DeleteUser,
+		&multiraftv1.DeleteUserRequest{Name: name})
 	if isRetryRejected(err, UnknownUser) {
 		return 0, nil // an earlier attempt deleted the user
 	}
-	return deletedACLs, err
+	return resp.GetRules(), err
 }
 
 // ListUsers lists all users. The response also reports whether authorization is enabled.
-func (c *Client) ListUsers(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "list users",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-			resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{})
-			return err
-		})
-	return resp, err
+func (c *Client) ListUsers(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+	return callRPC(ctx, &c.rpcClient, "list users", multiraftv1.AccessServiceClient.ListUsers,
+		&multiraftv1.ListUsersRequest{})
 }
 
 // UsersWithKeys is like [Client.ListUsers], but includes each user's salted SCRAM keys, for
 // backups. The cluster never stores passwords. The call fails with [NotAllowed] unless
 // authorization is enabled and the caller is a super user (listed in the nodes' --admins).
-func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsersResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "list users with their SCRAM credentials",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-			resp, err = s.ListUsers(ctx, &multiraftv1.ListUsersRequest{WithKeys: true})
-			return err
-		})
-	return resp, err
+func (c *Client) UsersWithKeys(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+	return callRPC(ctx, &c.rpcClient, "list users with their SCRAM credentials",
+		multiraftv1.AccessServiceClient.ListUsers, &multiraftv1.ListUsersRequest{WithKeys: true})
 }
 
 // ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
@@ -195,14 +171,10 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // host name.
 func (c *Client) ChangeRules(
 	ctx context.Context, add, remove []*multiraftv1.AccessRule,
-) (resp *multiraftv1.ChangeRulesResponse, err error) {
+) (*multiraftv1.ChangeRulesResponse, error) {
 	add = normalizeACLHosts(add)
-	err = c.rpcClient.callAccessService(ctx, "change ACLs",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-			resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
-			return err
-		})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "change ACLs", multiraftv1.AccessServiceClient.ChangeRules,
+		&multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 }
 
 // RemoveRules is like [Client.ChangeRules] with no ACLs to add, but a count of 0 proves that no ACL
@@ -211,14 +183,10 @@ func (c *Client) RemoveRules(
 	ctx context.Context, rules []*multiraftv1.AccessRule,
 ) (resp *multiraftv1.ChangeRulesResponse, err error) {
 	const op = "change ACLs"
-	var isCountUnknown bool
-	err = c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Remove: rules})
-		isCountUnknown = resp.GetRemoved() == 0 && outcomeOf(ctx).mayHaveTakenEffect
-		return err
-	})
-
-	if err == nil && isCountUnknown {
+	var outcome callOutcome
+	resp, err = callRPCWith(ctx, &c.rpcClient, unaryRequest{operationName: op, outcome: &outcome},
+		multiraftv1.AccessServiceClient.ChangeRules, &multiraftv1.ChangeRulesRequest{Remove: rules})
+	if err == nil && resp.GetRemoved() == 0 && outcome.mayHaveTakenEffect {
 		return nil, newUnknownOutcome(op, "no matching ACL exists now; "+
 			"an earlier attempt of this request may have removed it, but its response was lost", nil)
 	}
@@ -245,12 +213,8 @@ func normalizeACLHosts(rules []*multiraftv1.AccessRule) []*multiraftv1.AccessRul
 // ListRules lists the ACLs for a principal such as "User:billing", or all ACLs if principal is
 // empty.
 func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv1.AccessRule, error) {
-	var resp *multiraftv1.ListRulesResponse
-	err := c.rpcClient.callAccessService(ctx, "list ACLs",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-			resp, err = s.ListRules(ctx, &multiraftv1.ListRulesRequest{Principal: principal})
-			return err
-		})
+	resp, err := callRPC(ctx, &c.rpcClient, "list ACLs", multiraftv1.AccessServiceClient.ListRules,
+		&multiraftv1.ListRulesRequest{Principal: principal})
 	return resp.GetRules(), err
 }
 
@@ -258,13 +222,9 @@ func (c *Client) ListRules(ctx context.Context, principal string) ([]*multiraftv
 // determines the result.
 func (c *Client) ExplainAccess(
 	ctx context.Context, req *multiraftv1.ExplainAccessRequest,
-) (resp *multiraftv1.ExplainAccessResponse, err error) {
-	err = c.rpcClient.callAccessService(ctx, "check a principal's permissions",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
-			resp, err = s.ExplainAccess(ctx, req)
-			return err
-		})
-	return resp, err
+) (*multiraftv1.ExplainAccessResponse, error) {
+	return callRPC(ctx, &c.rpcClient, "check a principal's permissions",
+		multiraftv1.AccessServiceClient.ExplainAccess, req)
 }
 
 // SetAuthorization enables or disables authorization for the whole cluster. Enabling fails with
@@ -272,11 +232,9 @@ func (c *Client) ExplainAccess(
 // [NotAllowed] if the caller would lose access. Disabling fails with [NotAllowed] while the cluster
 // requires authentication.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
-	return c.rpcClient.callAccessService(ctx, "enable or disable authorization",
-		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-			_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
-			return err
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "enable or disable authorization",
+		multiraftv1.AccessServiceClient.SetAuthorization, &multiraftv1.SetAuthorizationRequest{On: on})
+	return err
 }
 
 // SetAuthenticationRequired sets whether the cluster rejects unauthenticated clients on all
@@ -287,21 +245,7 @@ func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 // not authenticated, and with [NodeUnproven] if a running node cannot authenticate to the others.
 func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) error {
 	const op = "set whether authentication is required"
-	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: &required})
-		return err
-	})
-}
-
-func (c *rpcClient) callAccessService(
-	ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error,
-) error {
-	return c.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			return call(ctx, multiraftv1.NewAccessServiceClient(conn))
-		},
-	})
+	_, err := callRPC(ctx, &c.rpcClient, op, multiraftv1.AccessServiceClient.SetAuthorization,
+		&multiraftv1.SetAuthorizationRequest{AuthenticationRequired: &required})
+	return err
 }

@@ -24,15 +24,7 @@ func (c *Client) Describe(
 		Partitions:   partitions,
 	}
 
-	var resp *multiraftv1.DescribeResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "describe " + topic,
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
-			return err
-		},
-	})
+	resp, err := callRPC(ctx, &c.rpcClient, "describe "+topic, multiraftv1.LogServiceClient.Describe, req)
 	if err != nil {
 		return nil, err
 	}
@@ -55,30 +47,14 @@ func (c *Client) ListTopicsFromLeader(ctx context.Context) ([]*multiraftv1.Topic
 func (c *Client) listTopics(
 	ctx context.Context, req *multiraftv1.ListTopicsRequest,
 ) ([]*multiraftv1.TopicSummary, error) {
-	var resp *multiraftv1.ListTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "list topics",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, req)
-			return err
-		},
-	})
+	resp, err := callRPC(ctx, &c.rpcClient, "list topics", multiraftv1.AdminServiceClient.ListTopics, req)
 	return resp.GetTopics(), err
 }
 
 // ClusterStatus returns the state of the cluster as seen by the node that serves the request.
 func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
-	var resp *multiraftv1.ClusterStatusResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "get cluster status",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "get cluster status", multiraftv1.AdminServiceClient.ClusterStatus,
+		&multiraftv1.ClusterStatusRequest{})
 }
 
 // ClusterHealth reports whether the cluster is healthy. For each problem, the response gives the
@@ -130,45 +106,20 @@ func isMinorityReport(resp *multiraftv1.ClusterHealthResponse) bool {
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and
 // returns that version. After finalization, nodes cannot be rolled back to an earlier build.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error) {
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "finalize the cluster upgrade",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx,
-				&multiraftv1.FinalizeUpgradeRequest{})
-			version = resp.GetVersion()
-			return err
-		},
-	})
-	return version, err
+	resp, err := callRPC(ctx, &c.rpcClient, "finalize the cluster upgrade",
+		multiraftv1.AdminServiceClient.FinalizeUpgrade, &multiraftv1.FinalizeUpgradeRequest{})
+	return resp.GetVersion(), err
 }
 
 // DescribeGroup returns the state reported by each replica of a Raft group. Raft group 1 holds the
 // cluster metadata.
 func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.DescribeGroupResponse, error) {
-	var resp *multiraftv1.DescribeGroupResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  fmt.Sprintf("describe Raft group %d", group),
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeGroup(ctx,
-				&multiraftv1.DescribeGroupRequest{GroupId: group})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("describe Raft group %d", group),
+		multiraftv1.AdminServiceClient.DescribeGroup, &multiraftv1.DescribeGroupRequest{GroupId: group})
 }
 
 // initProducer allocates a new producer ID. Retrying is safe: at worst it wastes an ID.
 func (c *rpcClient) initProducer(ctx context.Context) (*multiraftv1.InitProducerResponse, error) {
-	var resp *multiraftv1.InitProducerResponse
-	err := c.callWithRetries(ctx, unaryRequest{
-		operationName:  "init producer",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewLogServiceClient(conn).InitProducer(ctx, &multiraftv1.InitProducerRequest{})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, c, "init producer", multiraftv1.LogServiceClient.InitProducer,
+		&multiraftv1.InitProducerRequest{})
 }

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -13,17 +11,8 @@ import (
 // because of the topic configs. Creating the topic, for example with [Client.CreateTopic], ends the
 // block.
 func (c *Client) ListAutoCreateBlocks(ctx context.Context) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
-	var resp *multiraftv1.ListAutoCreateBlocksResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "list blocked topic names",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).ListAutoCreateBlocks(ctx,
-				&multiraftv1.ListAutoCreateBlocksRequest{})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "list blocked topic names",
+		multiraftv1.AdminServiceClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})
 }
 
 // Unblock selects the topic names for [Client.UnblockAutoCreate]. Set exactly one field.
@@ -39,15 +28,7 @@ type Unblock struct {
 // settings. See [Client.ListAutoCreateBlocks] for how a topic name gets blocked. Unblocking a name
 // that is not blocked is not an error.
 func (c *Client) UnblockAutoCreate(ctx context.Context, u Unblock) (*multiraftv1.UnblockAutoCreateResponse, error) {
-	var resp *multiraftv1.UnblockAutoCreateResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "unblock topic auto-creation",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).UnblockAutoCreate(ctx,
-				&multiraftv1.UnblockAutoCreateRequest{Name: u.Name, All: u.All})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "unblock topic auto-creation",
+		multiraftv1.AdminServiceClient.UnblockAutoCreate,
+		&multiraftv1.UnblockAutoCreateRequest{Name: u.Name, All: u.All})
 }

@@ -36,8 +36,5 @@ func (clientID) RequireTransportSecurity() bool { return false }
 func (c *Client) ListClients(
 	ctx context.Context, req *multiraftv1.ListClientsRequest,
 ) (*multiraftv1.ListClientsResponse, error) {
-	return callAdmin(ctx, c, "list clients",
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.ListClientsResponse, error) {
-			return a.ListClients(ctx, req)
-		})
+	return callRPC(ctx, &c.rpcClient, "list clients", multiraftv1.AdminServiceClient.ListClients, req)
 }

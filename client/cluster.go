@@ -112,6 +112,12 @@ func (b *clusterBinding) interceptUnary(
 	call grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
 ) error {
+	if changesState(method) {
+		if err := b.verifyCluster(ctx, conn); err != nil {
+			return err
+		}
+	}
+
 	for {
 		ctx, known := b.withClusterID(ctx)
 		var header metadata.MD
@@ -148,8 +154,7 @@ func newPreconditionStatus(reason Reason, message string) error {
 	return st.Err()
 }
 
-// interceptStream adds the cluster ID to a streaming RPC. The ID is already known, because the
-// Client looks up the topic with a unary RPC before it opens a stream.
+// interceptStream adds the cluster ID to a streaming RPC.
 func (b *clusterBinding) interceptStream(
 	ctx context.Context,
 	desc *grpc.StreamDesc,
@@ -158,6 +163,12 @@ func (b *clusterBinding) interceptStream(
 	open grpc.Streamer,
 	opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
+	if changesState(method) {
+		if err := b.verifyCluster(ctx, conn); err != nil {
+			return nil, err
+		}
+	}
+
 	ctx, _ = b.withClusterID(ctx)
 	return open(ctx, desc, conn, method, opts...)
 }

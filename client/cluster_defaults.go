@@ -3,24 +3,14 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // ClusterDefaults returns the cluster-wide defaults that are set, under the names of Kafka's broker
 // settings. docs/defaults.md lists them.
 func (c *Client) ClusterDefaults(ctx context.Context) (map[string]string, error) {
-	var resp *multiraftv1.DescribeClusterDefaultsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "read the cluster-wide defaults",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeClusterDefaults(ctx,
-				&multiraftv1.DescribeClusterDefaultsRequest{})
-			return err
-		},
-	})
+	resp, err := callRPC(ctx, &c.rpcClient, "read the cluster-wide defaults",
+		multiraftv1.AdminServiceClient.DescribeClusterDefaults, &multiraftv1.DescribeClusterDefaultsRequest{})
 	return resp.GetDefaults(), err
 }
 
@@ -36,15 +26,6 @@ func (c *Client) AlterClusterDefaults(
 		req.Changes = append(req.Changes, &multiraftv1.TopicSetting{Name: name})
 	}
 
-	var resp *multiraftv1.AlterClusterDefaultsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  operation,
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).AlterClusterDefaults(ctx, req)
-			return err
-		},
-	})
+	resp, err := callRPC(ctx, &c.rpcClient, operation, multiraftv1.AdminServiceClient.AlterClusterDefaults, req)
 	return resp.GetDefaults(), err
 }

@@ -3,20 +3,14 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // ListConsumerGroups lists all consumer groups, including those used by Kafka clients, sorted by
 // name.
 func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.ConsumerGroupSummary, error) {
-	var resp *multiraftv1.ListConsumerGroupsResponse
-	err := c.rpcClient.callConsumerService(ctx, "list consumer groups",
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
-			resp, err = s.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
-			return err
-		})
+	resp, err := callRPC(ctx, &c.rpcClient, "list consumer groups",
+		multiraftv1.ConsumerServiceClient.ListConsumerGroups, &multiraftv1.ListConsumerGroupsRequest{})
 	return resp.GetGroups(), err
 }
 
@@ -25,13 +19,9 @@ func (c *Client) ListConsumerGroups(ctx context.Context) ([]*multiraftv1.Consume
 func (c *Client) DescribeConsumerGroup(
 	ctx context.Context, group string,
 ) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	var resp *multiraftv1.DescribeConsumerGroupResponse
-	err := c.rpcClient.callConsumerService(ctx, "describe consumer group "+group,
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
-			resp, err = s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
-			return err
-		})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "describe consumer group "+group,
+		multiraftv1.ConsumerServiceClient.DescribeConsumerGroup,
+		&multiraftv1.DescribeConsumerGroupRequest{Group: group})
 }
 
 // CommitOffsets sets the committed offsets of an inactive consumer group. The error is
@@ -41,47 +31,25 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets ...*mu
 }
 
 func (c *rpcClient) commitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) error {
-	return c.callConsumerService(ctx, "commit offsets of consumer group "+req.GetGroup(),
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
-			_, err := s.CommitOffsets(ctx, req)
-			return err
-		})
+	_, err := callRPC(ctx, c, "commit offsets of consumer group "+req.GetGroup(),
+		multiraftv1.ConsumerServiceClient.CommitOffsets, req)
+	return err
 }
 
 func (c *rpcClient) consumerHeartbeat(
 	ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest,
-) (resp *multiraftv1.ConsumerHeartbeatResponse, err error) {
-	err = c.callConsumerService(ctx, "send heartbeat to consumer group "+req.GetGroup(),
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
-			resp, err = s.ConsumerHeartbeat(ctx, req)
-			return err
-		})
-	return resp, err
+) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+	return callRPC(ctx, c, "send heartbeat to consumer group "+req.GetGroup(),
+		multiraftv1.ConsumerServiceClient.ConsumerHeartbeat, req)
 }
 
 // DeleteConsumerGroup deletes a consumer group and its committed offsets. The consumer group must
 // have no members.
 func (c *Client) DeleteConsumerGroup(ctx context.Context, group string) error {
-	err := c.rpcClient.callConsumerService(ctx, "delete consumer group "+group,
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
-			_, err := s.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
-			return err
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "delete consumer group "+group,
+		multiraftv1.ConsumerServiceClient.DeleteConsumerGroup, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
 	if isRetryRejected(err, UnknownConsumerGroup) {
 		return nil // an earlier attempt deleted the consumer group
 	}
 	return err
-}
-
-func (c *rpcClient) callConsumerService(
-	ctx context.Context, op string, call func(context.Context, multiraftv1.ConsumerServiceClient) error,
-) error {
-	return c.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			return call(ctx, multiraftv1.NewConsumerServiceClient(conn))
-		},
-	})
 }

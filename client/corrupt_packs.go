@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -14,17 +12,10 @@ import (
 // the call with the response's NextOffset until that is 0.
 func (c *Client) FindCorruptPack(
 	ctx context.Context, topic string, partition uint32, fromOffset int64,
-) (resp *multiraftv1.FindCorruptPackResponse, err error) {
+) (*multiraftv1.FindCorruptPackResponse, error) {
 	req := &multiraftv1.FindCorruptPackRequest{Topic: topic, Partition: partition, FromOffset: fromOffset}
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  fmt.Sprintf("find a corrupt pack in %s/%d", topic, partition),
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).FindCorruptPack(ctx, req)
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("find a corrupt pack in %s/%d", topic, partition),
+		multiraftv1.AdminServiceClient.FindCorruptPack, req)
 }
 
 // DropCorruptPack permanently deletes the records of a pack that [Client.FindCorruptPack] returned.
@@ -33,16 +24,8 @@ func (c *Client) FindCorruptPack(
 func (c *Client) DropCorruptPack(
 	ctx context.Context, req *multiraftv1.DropCorruptPackRequest,
 ) (pack *multiraftv1.CorruptPack, err error) {
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName: fmt.Sprintf("drop offsets %d-%d of %s/%d",
-			req.GetFirstOffset(), req.GetLastOffset(), req.GetTopic(), req.GetPartition()),
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   !req.GetDryRun(),
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			resp, err := multiraftv1.NewAdminServiceClient(conn).DropCorruptPack(ctx, req)
-			pack = resp.GetPack()
-			return err
-		},
-	})
-	return pack, err
+	resp, err := callRPC(ctx, &c.rpcClient, fmt.Sprintf("drop offsets %d-%d of %s/%d",
+		req.GetFirstOffset(), req.GetLastOffset(), req.GetTopic(), req.GetPartition()),
+		multiraftv1.AdminServiceClient.DropCorruptPack, req)
+	return resp.GetPack(), err
 }

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -17,7 +15,7 @@ func (c *Client) Mirrors() Mirrors { return Mirrors{&c.rpcClient} }
 
 // List returns the mirrored topics, with their lag, errors and consumer groups.
 func (m Mirrors) List(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
-	return callMirrorService(ctx, m, "list mirrors", multiraftv1.MirrorServiceClient.ListMirrors,
+	return callRPC(ctx, m.rpc, "list mirrors", multiraftv1.MirrorServiceClient.ListMirrors,
 		&multiraftv1.ListMirrorsRequest{})
 }
 
@@ -27,29 +25,14 @@ func (m Mirrors) CreateTopic(ctx context.Context, t NewTopic, source *multiraftv
 	req := t.toCreateRequest(requestID[:])
 	req.Mirror = source
 
-	return m.callAdminService(ctx, "create topic "+t.Name,
-		func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
-			_, err := s.CreateTopic(ctx, req)
-			return err
-		})
-}
-
-func (m Mirrors) callAdminService(
-	ctx context.Context, op string, call func(context.Context, multiraftv1.AdminServiceClient) error,
-) error {
-	return m.rpc.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: createTopicTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			return call(ctx, multiraftv1.NewAdminServiceClient(conn))
-		},
-	})
+	request := unaryRequest{operationName: "create topic " + t.Name, attemptTimeout: createTopicTimeout}
+	_, err := callRPCWith(ctx, m.rpc, request, multiraftv1.AdminServiceClient.CreateTopic, req)
+	return err
 }
 
 // StartWith makes an existing topic follow a source. It can also record and resolve faults.
 func (m Mirrors) StartWith(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {
-	_, err := callMirrorService(ctx, m, "start mirror", multiraftv1.MirrorServiceClient.StartMirror, req)
+	_, err := callRPC(ctx, m.rpc, "start mirror", multiraftv1.MirrorServiceClient.StartMirror, req)
 	return err
 }
 
@@ -63,10 +46,9 @@ func (m Mirrors) CopySettings(ctx context.Context, topicID uint64, settings map[
 		FromSource: true,
 	}
 
-	return m.callAdminService(ctx, "copy settings", func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
-		_, err := s.AlterTopic(ctx, req)
-		return err
-	})
+	request := unaryRequest{operationName: "copy settings", attemptTimeout: createTopicTimeout}
+	_, err := callRPCWith(ctx, m.rpc, request, multiraftv1.AdminServiceClient.AlterTopic, req)
+	return err
 }
 
 // AddPartitions gives a following topic the partition count of its source.
@@ -77,41 +59,36 @@ func (m Mirrors) AddPartitions(ctx context.Context, topicID uint64, count uint32
 		FromSource: true,
 	}
 
-	return m.callAdminService(ctx, "add partitions", func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
-		_, err := s.AddPartitions(ctx, req)
-		return err
-	})
+	request := unaryRequest{operationName: "add partitions", attemptTimeout: createTopicTimeout}
+	_, err := callRPCWith(ctx, m.rpc, request, multiraftv1.AdminServiceClient.AddPartitions, req)
+	return err
 }
 
 // DescribeOffsets is like [Client.DescribeConsumerGroup], but does not measure the lag.
 func (m Mirrors) DescribeOffsets(
 	ctx context.Context, group string,
-) (resp *multiraftv1.DescribeConsumerGroupResponse, err error) {
-	err = m.rpc.callConsumerService(ctx, "describe consumer group "+group,
-		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
-			req := &multiraftv1.DescribeConsumerGroupRequest{Group: group, SkipLag: true}
-			resp, err = s.DescribeConsumerGroup(ctx, req)
-			return err
-		})
-	return resp, err
+) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	return callRPC(ctx, m.rpc, "describe consumer group "+group,
+		multiraftv1.ConsumerServiceClient.DescribeConsumerGroup,
+		&multiraftv1.DescribeConsumerGroupRequest{Group: group, SkipLag: true})
 }
 
 // Promote makes following topics writable.
 func (m Mirrors) Promote(ctx context.Context, req *multiraftv1.PromoteMirrorsRequest) error {
-	_, err := callMirrorService(ctx, m, "promote mirrors", multiraftv1.MirrorServiceClient.PromoteMirrors, req)
+	_, err := callRPC(ctx, m.rpc, "promote mirrors", multiraftv1.MirrorServiceClient.PromoteMirrors, req)
 	return err
 }
 
 // RecordFault stores that a partition differs from its source.
 func (m Mirrors) RecordFault(ctx context.Context, topicID uint64, fault *multiraftv1.MirrorFault) error {
-	_, err := callMirrorService(ctx, m, "record mirror fault", multiraftv1.MirrorServiceClient.RecordMirrorFault,
+	_, err := callRPC(ctx, m.rpc, "record mirror fault", multiraftv1.MirrorServiceClient.RecordMirrorFault,
 		&multiraftv1.RecordMirrorFaultRequest{TopicId: topicID, Fault: fault})
 	return err
 }
 
 // AdvanceLogStart deletes the records before offset in a partition of a following topic.
 func (m Mirrors) AdvanceLogStart(ctx context.Context, topicID uint64, partition uint32, offset int64) error {
-	_, err := callMirrorService(ctx, m, "advance log start", multiraftv1.MirrorServiceClient.AdvanceLogStart,
+	_, err := callRPC(ctx, m.rpc, "advance log start", multiraftv1.MirrorServiceClient.AdvanceLogStart,
 		&multiraftv1.AdvanceLogStartRequest{TopicId: topicID, Partition: partition, Offset: offset})
 	return err
 }
@@ -121,29 +98,13 @@ func (m Mirrors) AdvanceLogStart(ctx context.Context, topicID uint64, partition 
 func (m Mirrors) CopyOffsets(
 	ctx context.Context, group string, offsets []*multiraftv1.OffsetToCommit,
 ) (hasMoved bool, err error) {
-	resp, err := callMirrorService(ctx, m, "copy offsets", multiraftv1.MirrorServiceClient.CopyOffsets,
+	resp, err := callRPC(ctx, m.rpc, "copy offsets", multiraftv1.MirrorServiceClient.CopyOffsets,
 		&multiraftv1.CopyOffsetsRequest{Group: group, Offsets: offsets})
 	return resp.GetMoved(), err
 }
 
 // Report sends a copier's lag and errors.
 func (m Mirrors) Report(ctx context.Context, req *multiraftv1.ReportMirrorsRequest) error {
-	_, err := callMirrorService(ctx, m, "report mirrors", multiraftv1.MirrorServiceClient.ReportMirrors, req)
+	_, err := callRPC(ctx, m.rpc, "report mirrors", multiraftv1.MirrorServiceClient.ReportMirrors, req)
 	return err
-}
-
-func callMirrorService[Req, Resp any](
-	ctx context.Context, m Mirrors, op string,
-	method func(multiraftv1.MirrorServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
-) (resp Resp, err error) {
-	err = m.rpc.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = method(multiraftv1.NewMirrorServiceClient(conn), ctx, req)
-			return err
-		},
-	})
-	return resp, err
 }

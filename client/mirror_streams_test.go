@@ -84,6 +84,7 @@ func withAppendMock(t *testing.T, test func(*testing.T, *appendMock, sharedAppen
 		mock := &appendMock{release: make(chan struct{})}
 		server := grpc.NewServer()
 		multiraftv1.RegisterLogServiceServer(server, mock)
+		multiraftv1.RegisterAdminServiceServer(server, minimalAdminService{})
 		go server.Serve(listener) // returns at Stop
 		defer server.Stop()
 
@@ -194,4 +195,15 @@ func TestAppendSharedLimitsPendingItems(t *testing.T) {
 		cancel()
 		calls.Wait()
 	})
+}
+
+// minimalAdminService serves the one call that a Client makes before its first change.
+type minimalAdminService struct {
+	multiraftv1.UnimplementedAdminServiceServer
+}
+
+func (minimalAdminService) DescribeRegistry(
+	context.Context, *multiraftv1.DescribeRegistryRequest,
+) (*multiraftv1.DescribeRegistryResponse, error) {
+	return new(multiraftv1.DescribeRegistryResponse), nil
 }

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -15,28 +13,13 @@ func (c *Client) NodeStatus(
 ) (*multiraftv1.NodeStatusResponse, error) {
 	req := &multiraftv1.NodeStatusRequest{NodeId: node, GroupIds: groups}
 
-	var resp *multiraftv1.NodeStatusResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "get node status",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).NodeStatus(ctx, req)
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "get node status", multiraftv1.AdminServiceClient.NodeStatus, req)
 }
 
 // SetSealingPaused pauses or resumes the sorting of old records into sealed files, on all nodes.
 // [Client.NodeStatus] reports the state of each node's sealing.
 func (c *Client) SetSealingPaused(ctx context.Context, paused bool) error {
-	return c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "pause or resume sealing",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := multiraftv1.NewAdminServiceClient(conn).SetSealing(ctx,
-				&multiraftv1.SetSealingRequest{Paused: paused})
-			return err
-		},
-	})
+	_, err := callRPC(ctx, &c.rpcClient, "pause or resume sealing", multiraftv1.AdminServiceClient.SetSealing,
+		&multiraftv1.SetSealingRequest{Paused: paused})
+	return err
 }

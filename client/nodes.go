@@ -5,64 +5,37 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-// callAdmin makes an idempotent AdminService call, with retries.
-func callAdmin[T any](
-	ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error),
-) (T, error) {
-	var resp T
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: rpcAttemptTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
-			return err
-		},
-	})
-	return resp, err
-}
 
 // DrainNode starts moving all replicas off a node, or cancels the drain if cancel is true. It
 // returns what remains on the node without waiting. Call it again to poll the progress.
 func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*multiraftv1.DrainNodeResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("drain node %d", node),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DrainNodeResponse, error) {
-			return a.DrainNode(ctx, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
-		})
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("drain node %d", node),
+		multiraftv1.AdminServiceClient.DrainNode, &multiraftv1.DrainNodeRequest{NodeId: node, Cancel: cancel})
 }
 
 // DemoteNode makes a node transfer its leaderships and keep its replicas, or ends the demotion if
 // cancel is true. It does not wait for the transfers. At most a minority of the nodes can be demoted.
 func (c *Client) DemoteNode(ctx context.Context, node uint64, cancel bool) error {
-	_, err := callAdmin(ctx, c, fmt.Sprintf("demote node %d", node),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DemoteNodeResponse, error) {
-			return a.DemoteNode(ctx, &multiraftv1.DemoteNodeRequest{NodeId: node, Cancel: cancel})
-		})
+	_, err := callRPC(ctx, &c.rpcClient, fmt.Sprintf("demote node %d", node),
+		multiraftv1.AdminServiceClient.DemoteNode, &multiraftv1.DemoteNodeRequest{NodeId: node, Cancel: cancel})
 	return err
 }
 
 // RemoveNode permanently removes a node from the cluster. Set force to remove a lost node that
 // still has replicas assigned to it.
 func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error {
-	_, err := callAdmin(ctx, c, fmt.Sprintf("remove node %d", node),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.RemoveNodeResponse, error) {
-			return a.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
-		})
+	_, err := callRPC(ctx, &c.rpcClient, fmt.Sprintf("remove node %d", node),
+		multiraftv1.AdminServiceClient.RemoveNode, &multiraftv1.RemoveNodeRequest{NodeId: node, Force: force})
 	return err
 }
 
 // CanStop reports whether every Raft group would stay available if the node were stopped. If not,
 // the response gives the reasons.
 func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStopResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("check whether node %d can stop", node),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
-			return a.CanStop(ctx, &multiraftv1.CanStopRequest{NodeId: node})
-		})
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("check whether node %d can stop", node),
+		multiraftv1.AdminServiceClient.CanStop, &multiraftv1.CanStopRequest{NodeId: node})
 }
 
 // CanStopRack is like [Client.CanStop] for stopping all nodes of a rack together.
@@ -71,10 +44,8 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 		return nil, errors.New("check whether a rack can stop: the rack name is empty")
 	}
 
-	return callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
-			return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
-		})
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("check whether rack %q can stop", rack),
+		multiraftv1.AdminServiceClient.CanStop, &multiraftv1.CanStopRequest{Rack: rack})
 }
 
 // MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
@@ -112,22 +83,18 @@ func (c *Client) MoveProgress(
 func (c *Client) movePartition(
 	ctx context.Context, req *multiraftv1.MovePartitionRequest,
 ) (*multiraftv1.MovePartitionResponse, error) {
-	return callAdmin(ctx, c, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.MovePartitionResponse, error) {
-			return a.MovePartition(ctx, req)
-		})
+	return callRPC(ctx, &c.rpcClient, fmt.Sprintf("move %s/%d", req.GetTopic(), req.GetPartition()),
+		multiraftv1.AdminServiceClient.MovePartition, req)
 }
 
 // TransferLeader transfers the leadership of a partition to a node and returns the new leader. If
 // node is 0, the cluster chooses the node.
 func (c *Client) TransferLeader(ctx context.Context, topic string, partition uint32, node uint64) (uint64, error) {
-	resp, err := callAdmin(ctx, c, fmt.Sprintf("transfer leadership of %s/%d", topic, partition),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.TransferLeaderResponse, error) {
-			return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{
-				Topic:     topic,
-				Partition: partition,
-				NodeId:    node,
-			})
+	resp, err := callRPC(ctx, &c.rpcClient, fmt.Sprintf("transfer leadership of %s/%d", topic, partition),
+		multiraftv1.AdminServiceClient.TransferLeader, &multiraftv1.TransferLeaderRequest{
+			Topic:     topic,
+			Partition: partition,
+			NodeId:    node,
 		})
 	return resp.GetLeader(), err
 }
@@ -135,35 +102,23 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 // DescribeRebalancing returns the automatic replica moves that are running and planned, and the
 // pinned partitions, which rebalancing skips.
 func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
-	var resp *multiraftv1.DescribeRebalancingResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "describe rebalancing",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx,
-				&multiraftv1.DescribeRebalancingRequest{})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "describe rebalancing", multiraftv1.AdminServiceClient.DescribeRebalancing,
+		&multiraftv1.DescribeRebalancingRequest{})
 }
 
 // SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
 func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
-	_, err := callAdmin(ctx, c, "turn rebalancing on or off",
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
-			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "turn rebalancing on or off",
+		multiraftv1.AdminServiceClient.SetRebalancing, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
 	return err
 }
 
 // SpreadTopics turns automatic replica moves on, including those that only even out a topic. A new
 // cluster makes those from the start, and an upgraded one only after this call.
 func (c *Client) SpreadTopics(ctx context.Context) error {
-	_, err := callAdmin(ctx, c, "turn on the spreading of topics",
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
-			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: true, SpreadTopics: true})
-		})
+	_, err := callRPC(ctx, &c.rpcClient, "turn on the spreading of topics",
+		multiraftv1.AdminServiceClient.SetRebalancing,
+		&multiraftv1.SetRebalancingRequest{Enabled: true, SpreadTopics: true})
 	return err
 }
 
@@ -180,9 +135,7 @@ func (c *Client) UnpinTopic(ctx context.Context, topic string) (unpinned uint32,
 }
 
 func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (uint32, error) {
-	resp, err := callAdmin(ctx, c, "unpin partitions of "+req.GetTopic(),
-		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
-			return a.UnpinPartitions(ctx, req)
-		})
+	resp, err := callRPC(ctx, &c.rpcClient, "unpin partitions of "+req.GetTopic(),
+		multiraftv1.AdminServiceClient.UnpinPartitions, req)
 	return resp.GetUnpinned(), err
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"path"
-	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -88,11 +86,6 @@ func reachedNoHandler(method string, e *Error, hadConnection bool) bool {
 	return e.Reason == "" && !hadConnection
 }
 
-// queryPrefixes are the beginnings of the names of read-only RPCs.
-var queryPrefixes = []string{
-	"CanStop", "Check", "ClusterHealth", "ClusterStatus", "Describe", "Explain", "Find", "Get", "List",
-}
-
 // needsOutcome reports whether a request can have an effect that the caller must know about.
 func needsOutcome(method string, req any) bool {
 	switch req := req.(type) {
@@ -108,8 +101,7 @@ func needsOutcome(method string, req any) bool {
 		return !req.GetDryRun()
 	}
 
-	name := path.Base(method)
-	return !slices.ContainsFunc(queryPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return changesState(method)
 }
 
 // errorToReport returns the result of the call r, whose last attempt ended with err.

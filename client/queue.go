@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -30,13 +28,14 @@ func (c *Client) Queues() Queues { return Queues{rpc: &c.rpcClient} }
 func (q Queues) Create(
 	ctx context.Context, queue string, topics []string, settings map[string]string,
 ) (*multiraftv1.CreateQueueResponse, error) {
-	return callQueueService(ctx, q, "create queue "+queue, multiraftv1.QueueServiceClient.CreateQueue,
+	return callRPCWith(ctx, q.rpc, q.request("create queue "+queue), multiraftv1.QueueServiceClient.CreateQueue,
 		&multiraftv1.CreateQueueRequest{Group: queue, Topics: topics, Settings: settings})
 }
 
 // Alter changes the settings or topics of a queue atomically, and returns the changed queue.
 func (q Queues) Alter(ctx context.Context, req *multiraftv1.AlterQueueRequest) (*multiraftv1.Queue, error) {
-	resp, err := callQueueService(ctx, q, "alter queue "+req.GetGroup(), multiraftv1.QueueServiceClient.AlterQueue, req)
+	resp, err := callRPCWith(ctx, q.rpc, q.request("alter queue "+req.GetGroup()),
+		multiraftv1.QueueServiceClient.AlterQueue, req)
 	return resp.GetQueue(), err
 }
 
@@ -68,14 +67,16 @@ func (q Queues) DelayHeader(_ context.Context, delay time.Duration) (Header, err
 // If req.TimeMs is -1 and a response is lost, Reset returns [OutcomeUnknown] instead of retrying.
 // A second reset to the current time would skip the records appended since the first.
 func (q Queues) Reset(ctx context.Context, req *multiraftv1.ResetQueueRequest) error {
-	_, err := callQueueService(ctx, q, "reset queue "+req.GetGroup(), multiraftv1.QueueServiceClient.ResetQueue, req)
+	request := q.request("reset queue " + req.GetGroup())
+	request.atMostOnce = req.GetTimeMs() == -1
+	_, err := callRPCWith(ctx, q.rpc, request, multiraftv1.QueueServiceClient.ResetQueue, req)
 	return err
 }
 
 // Delete deletes a queue and its delivery state. The topics keep their records.
 func (q Queues) Delete(ctx context.Context, queue string) error {
-	_, err := callQueueService(ctx, q, "delete queue "+queue, multiraftv1.QueueServiceClient.DeleteQueue,
-		&multiraftv1.DeleteQueueRequest{Group: queue})
+	_, err := callRPCWith(ctx, q.rpc, q.request("delete queue "+queue),
+		multiraftv1.QueueServiceClient.DeleteQueue, &multiraftv1.DeleteQueueRequest{Group: queue})
 	if isRetryRejected(err, UnknownQueue) {
 		return nil // an earlier attempt deleted the queue
 	}
@@ -84,7 +85,7 @@ func (q Queues) Delete(ctx context.Context, queue string) error {
 
 // List returns the queues that the caller may describe, sorted by name.
 func (q Queues) List(ctx context.Context) ([]*multiraftv1.Queue, error) {
-	resp, err := callQueueService(ctx, q, "list queues", multiraftv1.QueueServiceClient.ListQueues,
+	resp, err := callRPCWith(ctx, q.rpc, q.request("list queues"), multiraftv1.QueueServiceClient.ListQueues,
 		&multiraftv1.ListQueuesRequest{})
 	return resp.GetQueues(), err
 }
@@ -92,8 +93,8 @@ func (q Queues) List(ctx context.Context) ([]*multiraftv1.Queue, error) {
 // Describe returns a queue with the counts of its partitions. An unavailable partition does not
 // fail the call, but has its Error field set.
 func (q Queues) Describe(ctx context.Context, queue string) (*multiraftv1.DescribeQueueResponse, error) {
-	return callQueueService(ctx, q, "describe queue "+queue, multiraftv1.QueueServiceClient.DescribeQueue,
-		&multiraftv1.DescribeQueueRequest{Group: queue})
+	return callRPCWith(ctx, q.rpc, q.request("describe queue "+queue),
+		multiraftv1.QueueServiceClient.DescribeQueue, &multiraftv1.DescribeQueueRequest{Group: queue})
 }
 
 // DescribePartition returns the counts of one partition, and its unfinished and dead ranges.
@@ -107,13 +108,13 @@ func (q Queues) DescribePartition(
 		Partition:  partition,
 		WithRanges: true,
 	}
-	return callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.DescribeQueuePartition, req)
+	return callRPCWith(ctx, q.rpc, q.request(op), multiraftv1.QueueServiceClient.DescribeQueuePartition, req)
 }
 
 // RestorePartition applies state from DescribePartition. Reset the queue to the log start first.
 func (q Queues) RestorePartition(ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest) error {
 	op := fmt.Sprintf("restore partition %d of queue %s", req.GetPartition(), req.GetGroup())
-	_, err := callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.RestoreQueuePartition, req)
+	_, err := callRPCWith(ctx, q.rpc, q.request(op), multiraftv1.QueueServiceClient.RestoreQueuePartition, req)
 	return err
 }
 
@@ -121,7 +122,7 @@ func (q Queues) RestorePartition(ctx context.Context, req *multiraftv1.RestoreQu
 // number is too low if a response was lost and the Client repeated the request.
 func (q Queues) RetryDead(ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest) (int64, error) {
 	op := fmt.Sprintf("retry dead records in partition %d of queue %s", req.GetPartition(), req.GetGroup())
-	resp, err := callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.RetryDeadRecords, req)
+	resp, err := callRPCWith(ctx, q.rpc, q.request(op), multiraftv1.QueueServiceClient.RetryDeadRecords, req)
 	return resp.GetRecords(), err
 }
 
@@ -143,8 +144,10 @@ func (q Queues) Redrive(
 			callCtx, cancel := context.WithTimeout(ctx, queuecontrol.RedriveStallMax)
 			defer cancel()
 
-			resp, err := callQueueService(callCtx, q, "redrive the dead letters of queue "+queue,
-				multiraftv1.QueueServiceClient.RedriveDeadLetters, req)
+			request := q.request("redrive the dead letters of queue " + queue)
+			request.atMostOnce = true
+			request.attemptTimeout = 4 * rpcAttemptTimeout // the node makes several calls
+			resp, err := callRPCWith(callCtx, q.rpc, request, multiraftv1.QueueServiceClient.RedriveDeadLetters, req)
 			if errors.Is(err, OutcomeUnknown) {
 				return nil, queuecontrol.ErrResponseLost
 			}
@@ -155,7 +158,9 @@ func (q Queues) Redrive(
 // Receive locks and returns available records. It returns none if req.WaitMs passes first. If a
 // response is lost or ctx ends, records can stay locked until their locks expire.
 func (q Queues) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*multiraftv1.ReceiveResponse, error) {
-	return callQueueService(ctx, q, "receive from queue "+req.GetGroup(), multiraftv1.QueueServiceClient.Receive, req)
+	request := q.request("receive from queue " + req.GetGroup())
+	request.attemptTimeout = rpcAttemptTimeout + time.Duration(req.GetWaitMs())*time.Millisecond
+	return callRPCWith(ctx, q.rpc, request, multiraftv1.QueueServiceClient.Receive, req)
 }
 
 // Acknowledge ends or renews the lock of a record from Receive. For a renewal, it returns the
@@ -173,36 +178,11 @@ func (q Queues) Acknowledge(
 func (q Queues) AcknowledgeWith(
 	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
 ) (lock time.Duration, err error) {
-	resp, err := callQueueService(ctx, q, "acknowledge a record of queue "+req.GetGroup(),
+	resp, err := callRPCWith(ctx, q.rpc, q.request("acknowledge a record of queue "+req.GetGroup()),
 		multiraftv1.QueueServiceClient.Acknowledge, req)
 	return time.Duration(resp.GetLockMs()) * time.Millisecond, err
 }
 
-func callQueueService[Req, Resp any](
-	ctx context.Context, q Queues, op string,
-	method func(multiraftv1.QueueServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
-) (resp Resp, err error) {
-	timeout := rpcAttemptTimeout
-	if receive, ok := any(req).(*multiraftv1.ReceiveRequest); ok {
-		timeout += time.Duration(receive.GetWaitMs()) * time.Millisecond
-	}
-
-	_, isRedrive := any(req).(*multiraftv1.RedriveDeadLettersRequest)
-	if isRedrive {
-		timeout *= 4 // the node makes several calls
-	}
-
-	reset, isReset := any(req).(*multiraftv1.ResetQueueRequest)
-	err = q.rpc.callWithRetries(ctx, unaryRequest{
-		operationName:   op,
-		attemptTimeout:  timeout,
-		atMostOnce:      isRedrive || isReset && reset.GetTimeMs() == -1,
-		changesState:    true,
-		waitsForCluster: q.waitsForCluster,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = method(multiraftv1.NewQueueServiceClient(conn), ctx, req)
-			return err
-		},
-	})
-	return resp, err
+func (q Queues) request(op string) unaryRequest {
+	return unaryRequest{operationName: op, waitsForCluster: q.waitsForCluster}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,13 +86,12 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 type unaryRequest struct {
 	operationName   string
 	preferredNodeID uint64        // ID of the node to try first; 0 means any node
-	attemptTimeout  time.Duration // limit for one attempt
+	attemptTimeout  time.Duration // limit for one attempt; 0 means rpcAttemptTimeout
 	atMostOnce      bool          // do not retry after an attempt that may have taken effect
 	// unknownOutcomeMessage, if set, replaces the general wording of an OutcomeUnknown error.
 	unknownOutcomeMessage string
-	// changesState marks a request that modifies the cluster. The Client learns the cluster ID
-	// before it sends such a request, so that retries cannot reach a second cluster.
-	changesState bool
+	// outcome, if set, receives whether a failed attempt may have taken effect.
+	outcome *callOutcome
 	// waitsForCluster exempts the request from Config.UnreachableTimeout.
 	waitsForCluster bool
 	call            func(context.Context, *grpc.ClientConn) error
@@ -101,8 +101,8 @@ type unaryRequest struct {
 // when r succeeds or fails permanently, when ctx ends, or when no node has been reachable for
 // Config.UnreachableTimeout. The error is OutcomeUnknown if any attempt may have taken effect.
 func (c *rpcClient) callWithRetries(ctx context.Context, r unaryRequest) error {
-	var outcome callOutcome
-	err := c.retryUntilFinal(context.WithValue(ctx, callOutcomeKey{}, &outcome), r)
+	outcome := cmp.Or(r.outcome, new(callOutcome))
+	err := c.retryUntilFinal(context.WithValue(ctx, callOutcomeKey{}, outcome), r)
 	return outcome.errorToReport(r, err)
 }
 
@@ -214,15 +214,10 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 		return err
 	}
 
-	actx, cancel := context.WithTimeout(ctx, r.attemptTimeout)
+	actx, cancel := context.WithTimeout(ctx, cmp.Or(r.attemptTimeout, rpcAttemptTimeout))
 	defer cancel()
 
-	if r.changesState {
-		err = c.clusterBinding.verifyCluster(actx, conn)
-	}
-	if err == nil {
-		err = r.call(actx, conn)
-	}
+	err = r.call(actx, conn)
 	if err == nil {
 		c.addressBook.markHealthy(addr)
 		return nil

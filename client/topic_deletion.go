@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -83,42 +82,31 @@ func (c *rpcClient) deleteTopicByID(
 	ctx context.Context, name string, id uint64, permanently bool,
 ) (undeletePeriod time.Duration, err error) {
 	op := "delete topic " + name
-	err = c.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
-				Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: permanently})
-			undeletePeriod = time.Duration(resp.GetKeptMs()) * time.Millisecond
-			if resp.GetWasDeleted() && !outcomeOf(ctx).mayHaveTakenEffect {
-				// The topic was already deleted, and not by an earlier attempt of this call.
-				return &Error{
-					Op:      op,
-					Code:    codes.NotFound,
-					Reason:  UnknownTopic,
-					Message: fmt.Sprintf("the topic with ID %d has already been deleted", id),
-				}
-			}
-			return err
-		},
-	})
-	return undeletePeriod, err
+	req := &multiraftv1.DeleteTopicRequest{
+		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id},
+		Now:   permanently,
+	}
+
+	var outcome callOutcome
+	resp, err := callRPCWith(ctx, c, unaryRequest{operationName: op, outcome: &outcome},
+		multiraftv1.AdminServiceClient.DeleteTopic, req)
+	if resp.GetWasDeleted() && !outcome.mayHaveTakenEffect {
+		// The topic was already deleted, and not by an earlier attempt of this call.
+		return 0, &Error{
+			Op:      op,
+			Code:    codes.NotFound,
+			Reason:  UnknownTopic,
+			Message: fmt.Sprintf("the topic with ID %d has already been deleted", id),
+		}
+	}
+	return time.Duration(resp.GetKeptMs()) * time.Millisecond, err
 }
 
 // ListDeletedTopics lists the deleted topics that can still be undeleted. The response includes the
 // period for which deleted topics are kept.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
-	var resp *multiraftv1.ListDeletedTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "list deleted topics",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx,
-				&multiraftv1.ListDeletedTopicsRequest{})
-			return err
-		},
-	})
-	return resp, err
+	return callRPC(ctx, &c.rpcClient, "list deleted topics", multiraftv1.AdminServiceClient.ListDeletedTopics,
+		&multiraftv1.ListDeletedTopicsRequest{})
 }
 
 // Undelete selects the deleted topic that [Client.UndeleteTopic] restores.
@@ -162,29 +150,15 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 
-	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  op,
-		attemptTimeout: createTopicTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
-			return err
-		},
-	})
-	return resp, err
+	request := unaryRequest{operationName: op, attemptTimeout: createTopicTimeout}
+	return callRPCWith(ctx, &c.rpcClient, request, multiraftv1.AdminServiceClient.UndeleteTopic, req)
 }
 
 // KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
 // cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "set how long deleted topics are kept",
-		attemptTimeout: rpcAttemptTimeout,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx,
-				&multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
-			return err
-		},
-	})
+	_, err := callRPC(ctx, &c.rpcClient, "set how long deleted topics are kept",
+		multiraftv1.AdminServiceClient.KeepDeletedTopics,
+		&multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
+	return err
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
@@ -122,16 +121,8 @@ func (c *Client) CreateTopicOf(
 	ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic,
 ) (id uint64, ready bool, err error) {
 	req := t.toCreateRequest(requestID[:])
-	var resp *multiraftv1.CreateTopicResponse
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:  "create topic " + t.Name,
-		attemptTimeout: createTopicTimeout,
-		changesState:   true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
-			return err
-		},
-	})
+	request := unaryRequest{operationName: "create topic " + t.Name, attemptTimeout: createTopicTimeout}
+	resp, err := callRPCWith(ctx, &c.rpcClient, request, multiraftv1.AdminServiceClient.CreateTopic, req)
 	if err == nil {
 		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
@@ -205,14 +196,8 @@ func (c *Client) alterTopic(
 
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{
-			operationName:  "alter topic " + name,
-			attemptTimeout: rpcAttemptTimeout,
-			call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-				resp, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
-				return err
-			},
-		})
+		resp, err = callRPC(ctx, &c.rpcClient, "alter topic "+name, multiraftv1.AdminServiceClient.AlterTopic, req)
+		return err
 	})
 	return id, resp, err
 }
@@ -226,15 +211,8 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{
-			operationName:  "alter topic " + name,
-			attemptTimeout: rpcAttemptTimeout,
-			changesState:   true,
-			call: func(ctx context.Context, conn *grpc.ClientConn) error {
-				_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
-				return err
-			},
-		})
+		_, err := callRPC(ctx, &c.rpcClient, "alter topic "+name, multiraftv1.AdminServiceClient.AlterTopic, req)
+		return err
 	})
 }
 
@@ -249,16 +227,10 @@ func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id u
 			Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id},
 			Partitions: n,
 		}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{
-			operationName:  "add partitions to topic " + name,
-			attemptTimeout: createTopicTimeout,
-			changesState:   true,
-			call: func(ctx context.Context, conn *grpc.ClientConn) error {
-				resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
-				ready = resp.GetReady()
-				return err
-			},
-		})
+		request := unaryRequest{operationName: "add partitions to topic " + name, attemptTimeout: createTopicTimeout}
+		resp, err := callRPCWith(ctx, &c.rpcClient, request, multiraftv1.AdminServiceClient.AddPartitions, req)
+		ready = resp.GetReady()
+		return err
 	})
 	return id, ready, err
 }

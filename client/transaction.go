@@ -160,11 +160,9 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 		}}
 
 	tx.hasWrites = true
-	err := t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of",
-		0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-			_, err := s.CommitTransactionOffsets(ctx, req)
-			return err
-		})
+	_, err := callRPC(ctx, &t.client.rpcClient,
+		fmt.Sprintf("commit offsets of consumer group %s in transaction of %q", m.groupName, t.id),
+		multiraftv1.TransactionServiceClient.CommitTransactionOffsets, req)
 	return lastAttemptError(err) // the abort discards the offsets of an earlier attempt
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -240,25 +239,6 @@ func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 		return t.terminalErr
 	}
 	return &abortedError{t.id, cause}
-}
-
-// callTransactionService makes a TransactionService RPC with retries. All RPCs of that service are
-// safe to repeat.
-func (t *Transactor) callTransactionService(
-	ctx context.Context,
-	op string,
-	preferredNode uint64,
-	rpc func(context.Context, multiraftv1.TransactionServiceClient) error,
-) error {
-	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{
-		operationName:   fmt.Sprintf("%s %q", op, t.id),
-		preferredNodeID: preferredNode,
-		attemptTimeout:  rpcAttemptTimeout,
-		changesState:    true,
-		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			return rpc(ctx, multiraftv1.NewTransactionServiceClient(conn))
-		},
-	})
 }
 
 // discardProducers stops the given Producers without sending their remaining batches.

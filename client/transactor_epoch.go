@@ -30,14 +30,12 @@ const (
 // initProducer takes over the transactional ID, and obtains the first producer ID and epoch.
 func (t *Transactor) initProducer(ctx context.Context) error {
 	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds())}
-	return t.callTransactionService(ctx, "start transactional producer", 0,
-		func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-			resp, err := s.InitTransactions(ctx, req)
-			if err == nil {
-				t.setEpoch(resp.GetProducer(), resp.GetCoordinatorNodeId())
-			}
-			return err
-		})
+	resp, err := callRPC(ctx, &t.client.rpcClient, fmt.Sprintf("start transactional producer %q", t.id),
+		multiraftv1.TransactionServiceClient.InitTransactions, req)
+	if err == nil {
+		t.setEpoch(resp.GetProducer(), resp.GetCoordinatorNodeId())
+	}
+	return err
 }
 
 func (t *Transactor) setEpoch(producer *multiraftv1.ProducerEpoch, coordinatorNodeID uint64) {
@@ -52,14 +50,15 @@ func (t *Transactor) endTransaction(ctx context.Context, commit bool) error {
 	t.renewEpochAt = time.Now()
 
 	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch, Commit: commit}
-	err := t.callTransactionService(ctx, "end transaction of", t.coordinatorNodeID,
-		func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-			resp, err := s.EndTransaction(ctx, req)
-			if err == nil {
-				t.setEpoch(resp.GetProducer(), resp.GetCoordinatorNodeId())
-			}
-			return err
-		})
+	request := unaryRequest{
+		operationName:   fmt.Sprintf("end transaction of %q", t.id),
+		preferredNodeID: t.coordinatorNodeID,
+	}
+	resp, err := callRPCWith(ctx, &t.client.rpcClient, request,
+		multiraftv1.TransactionServiceClient.EndTransaction, req)
+	if err == nil {
+		t.setEpoch(resp.GetProducer(), resp.GetCoordinatorNodeId())
+	}
 
 	t.stopIfFenced(lastAttemptError(err))
 	return err

@@ -166,6 +166,8 @@ func (c *Cluster) StartNode(id uint64) error {
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterQueueServiceServer(n.server, queueService{})
 	multiraftv1.RegisterAccessServiceServer(n.server, accessService{})
+	multiraftv1.RegisterTransactionAdminServiceServer(n.server,
+		multiraftv1.UnimplementedTransactionAdminServiceServer{})
 	healthv1.RegisterHealthServer(n.server, health.NewServer())
 	n.serverStopped = make(chan struct{})
 	go serveGRPC(n.server, lis, n.serverStopped)
