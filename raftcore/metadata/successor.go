@@ -27,15 +27,6 @@ func (s *State) Successor(n raftcore.NodeID, isUp func(raftcore.NodeID) bool) *m
 	return nil
 }
 
-// AllReplaceAtOnce reports whether every node that is up runs a build whose controller rebuilds the
-// replicas of a replaced node immediately. An earlier build treats that node like any other that is
-// down.
-func (s *State) AllReplaceAtOnce(isUp func(raftcore.NodeID) bool) bool {
-	return !slices.ContainsFunc(s.nodes, func(n *metav1.Node) bool {
-		return isUp(raftcore.NodeID(n.GetNodeId())) && raftcore.Version(n.GetRules()) < raftcore.Version9
-	})
-}
-
 // CanRebuildWithout reports whether a majority of the Raft group's current voters is not lost. Only
 // then can the Raft group elect a leader and copy its data to new replicas.
 func (g *Group) CanRebuildWithout(isLost func(raftcore.NodeID) bool) bool {
