@@ -68,10 +68,11 @@ type ControllerConfig struct {
 // Finding is a problem that the Controller cannot fix. Node is the node whose replicas are
 // affected, or 0.
 type Finding struct {
-	Node           raftcore.NodeID
+	Kind           string           // one of package healthkind
+	Node           raftcore.NodeID  // the node that the finding is about, or 0
+	Group          raftcore.GroupID // the Raft group that the finding is about, or 0
 	What, Why, Try string           // the problem, its cause and a suggested fix
 	FullNode       raftcore.NodeID  // the node whose disk lacks space, or 0
-	SlowCopy       raftcore.GroupID // the Raft group whose copy cannot keep up with the writes, or 0
 }
 
 // FindingBoard holds the reports that the cluster controller publishes: the problems that it cannot

@@ -3,12 +3,12 @@ package client
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -62,7 +62,7 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 //
 // If the node that responds cannot reach a majority of the nodes, ClusterHealth asks the other known
 // addresses. It returns the first node's report only if no node of a majority responds. The first
-// problem in that report is "node N cannot reach a majority of the nodes".
+// problem in that report has the kind "node-in-minority".
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
 	var asked *grpc.ClientConn
@@ -93,13 +93,11 @@ func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthR
 	return minorityReport, nil
 }
 
-// minorityFinding matches the finding of a node that is cut off. Nodes of earlier releases report it
-// too, which a field in the response would not cover.
-var minorityFinding = regexp.MustCompile(`^node \d+ cannot reach a majority of the nodes$`)
-
+// isMinorityReport reports whether the responding node is cut off from the majority. A node of
+// release 0.6.0 sends no kinds, so its report is returned like that of any other node.
 func isMinorityReport(resp *multiraftv1.ClusterHealthResponse) bool {
 	return slices.ContainsFunc(resp.GetReasons(), func(r *multiraftv1.HealthReason) bool {
-		return minorityFinding.MatchString(r.GetWhat())
+		return r.GetKind() == healthkind.NodeInMinority
 	})
 }
 

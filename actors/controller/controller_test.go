@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -313,7 +314,11 @@ func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	r.tick(55)
 	r.groups[2].laggingReplicas = []uint64{2, 3} // replica 3 lags only briefly
 	r.tick(5)
-	if f := r.healthFindings.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
+
+	// A node of release 0.6.0 parses this sentence to merge the findings, so its wording must not change.
+	const what = "the replica of Raft group 2 on node 2 lags behind the leader"
+	if f := r.healthFindings.Load(); len(f) != 1 || f[0].What != what ||
+		f[0].Kind != healthkind.ReplicaLagging || f[0].Node != 2 || f[0].Group != 2 {
 		t.Fatalf("health findings after persistent replica lag = %v, want only one, for group 2 on node 2", f)
 	}
 

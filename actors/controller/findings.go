@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/remedy"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -18,6 +19,7 @@ func (l *leaderPlanner) collectHealthFindings() {
 	for _, n := range slices.Sorted(maps.Keys(l.unmovableReplicasByNode)) {
 		s := l.unmovableReplicasByNode[n]
 		f := actors.Finding{
+			Kind: healthkind.ReplicasUnmovable,
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s",
 				s.replicaCount, n, s.examplePartition),
@@ -101,11 +103,14 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 			continue
 		}
 
-		// Package health recognizes this finding by its What text, to merge the findings by node.
+		// A node of release 0.6.0 parses the summary to merge the findings by node, so keep its wording.
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
 		l.addHealthFinding(actors.Finding{
-			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
-			Why:  fmt.Sprintf(why, report.leaderNode, lagWarningElectionTimeouts),
+			Kind:  healthkind.ReplicaLagging,
+			Node:  n,
+			Group: id,
+			What:  fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),
+			Why:   fmt.Sprintf(why, report.leaderNode, lagWarningElectionTimeouts),
 			Try: fmt.Sprintf("check the lag: mrctl group describe %d. If the lag is not shrinking, check the disk "+
 				"and load of node %d; the replica catches up automatically once the node is fast enough", id, n),
 		})

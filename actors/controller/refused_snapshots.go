@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -35,7 +36,10 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 
 		missing := diskspace.FormatBytes(refusal.GetMissingBytes())
 		l.addHealthFinding(actors.Finding{
-			What: fmt.Sprintf("the replica of %s on node %d has no disk space for a snapshot", name, node),
+			Kind:  healthkind.SnapshotLacksSpace,
+			Node:  node,
+			Group: id,
+			What:  fmt.Sprintf("the replica of %s on node %d has no disk space for a snapshot", name, node),
 			Why: fmt.Sprintf("the replica can catch up only from a snapshot of %s, which needs %s more free space",
 				diskspace.FormatBytes(refusal.GetSnapshotBytes()), missing),
 			Try: fmt.Sprintf("enlarge the disk of node %d by more than %s, or free that much on it. Alternatively, %s",

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -131,9 +132,11 @@ func (l *leaderPlanner) reportSlowCopies(report *groupLeaderReport) {
 		}
 
 		l.addHealthFinding(actors.Finding{
-			SlowCopy: id,
-			What:     fmt.Sprintf("the copy of %s to node %d cannot keep up with the writes", name, node),
-			Why:      why,
+			Kind:  healthkind.CopyTooSlow,
+			Node:  node,
+			Group: id,
+			What:  fmt.Sprintf("the copy of %s to node %d cannot keep up with the writes", name, node),
+			Why:   why,
 			Try: fmt.Sprintf("slow down or pause the producers until the copy has ended, for example with "+
 				"mrctl user quota --all --append RATE (to limit one user, replace --all with the name). "+
 				"If --snapshot-rate is below the write rate, raise it "+

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
@@ -89,6 +90,7 @@ func (l *leaderPlanner) reportSpaceShortages() {
 		}
 
 		l.addHealthFinding(actors.Finding{
+			Kind: healthkind.ReplicasLackSpace,
 			Node: from,
 			What: fmt.Sprintf("new replicas are waiting for disk space: %d (%s in total), needed %s",
 				shortage.replicaCount, format(shortage.totalBytes), purpose),

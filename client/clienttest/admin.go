@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -228,6 +229,7 @@ func (s *adminService) ClusterHealth(
 		if n.server == nil {
 			resp.Healthy = false
 			resp.Reasons = append(resp.Reasons, &multiraftv1.HealthReason{
+				Kind: healthkind.NodeDown,
 				What: "a node is down",
 				Why:  "the node does not respond",
 				Try:  "start the node",

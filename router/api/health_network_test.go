@@ -128,6 +128,8 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 		}
 
 		isolated, other, down := c.nodes[1].addr, c.nodes[2].addr, testkit.ReserveAddr(t)
+
+		// The Go client of release 0.6.0 parses the first sentence, so its wording must not change.
 		const minority, majority = "node 1 cannot reach a majority of the nodes", "node 1 is not alive"
 		c.wantFirstProblem(majority, isolated, other)
 		c.wantFirstProblem(majority, other, isolated)

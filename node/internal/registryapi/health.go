@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -46,6 +47,7 @@ func (s *Service) topicNotes(ctx context.Context) (notes []*multiraftv1.HealthRe
 	state := s.reader.cached()
 	if state.SkippedRecords > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.RegistryRecordsSkipped,
 			What: fmt.Sprintf("the schema registry has skipped %d records", state.SkippedRecords),
 			Why:  "those records of topic _schemas are not in the registry's format",
 			Try:  "find them with mrctl consume _schemas, and stop their producer",
@@ -53,6 +55,7 @@ func (s *Service) topicNotes(ctx context.Context) (notes []*multiraftv1.HealthRe
 	}
 	if len(state.IgnoredContexts) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.RegistryContextsIgnored,
 			What: "the schema registry ignores schema contexts",
 			Why: fmt.Sprintf("topic _schemas has subjects in the contexts %q, but only the default context is served",
 				state.IgnoredContexts),
@@ -61,6 +64,7 @@ func (s *Service) topicNotes(ctx context.Context) (notes []*multiraftv1.HealthRe
 	}
 	if state.IsImporting() && !metadata.IsFollowing(t) {
 		notes = append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.RegistryInImportMode,
 			What: "the schema registry is in IMPORT mode",
 			Why:  "an import is running or was interrupted, so producers cannot register new schemas",
 			Try:  "if no import is running, " + registry.ImportModeAdvice,
@@ -74,7 +78,10 @@ func (s *Service) Usage() capacity.Usage { return s.reader.cached().Usage() }
 
 // findWriteObstacle returns the reason why writing to t is unsafe, or nil. t may be nil.
 func (c *topicClient) findWriteObstacle(ctx context.Context, t *metav1.Topic) (*multiraftv1.HealthReason, error) {
-	finding := &multiraftv1.HealthReason{What: "the built-in schema registry is read-only"}
+	finding := &multiraftv1.HealthReason{
+		Kind: healthkind.RegistryReadOnly,
+		What: "the built-in schema registry is read-only",
+	}
 	isExternal, err := c.hasExternalRegistry(ctx)
 
 	switch {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
@@ -38,6 +39,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 
 	if ids := state.DuplicateIDs(parse); len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.SchemaIDsReused,
 			What: fmt.Sprintf("the schema IDs %s belong to several schemas", formatIDs(ids)),
 			Why: "another registry has assigned them twice, so a consumer that does not send its subject " +
 				"may get the wrong schema",
@@ -49,6 +51,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 	ids, unchecked := s.checkNumberings(ctx, state, parse)
 	if len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.SchemaIDsAmbiguous,
 			What: fmt.Sprintf("the Protobuf schema IDs %s are ambiguous", formatIDs(ids)),
 			Why: "they are from another registry or from before cluster version 10, and clients disagree on the " +
 				"index of a nested message after a map, so a record of such a type may be read as another message",
@@ -58,6 +61,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 	}
 	if unchecked > 0 {
 		return append(notes, &multiraftv1.HealthReason{
+			Kind: healthkind.SchemaIDsUnchecked,
 			What: fmt.Sprintf("%d Protobuf schemas have not been checked for ambiguous IDs yet", unchecked),
 			Why:  "each health check parses only some of the stored schemas",
 			Try:  "run mrctl cluster health again",

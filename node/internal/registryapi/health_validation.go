@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
@@ -25,6 +26,7 @@ func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.Hea
 
 		if rules.ChecksPayload && !rules.IsEnabled() {
 			notes = append(notes, &multiraftv1.HealthReason{
+				Kind: healthkind.PayloadsUnchecked,
 				What: fmt.Sprintf("topic %s does not check payloads", name),
 				Why:  topicsetting.SchemaValidationPayload + " is true, but neither keys nor values are validated",
 				Try: "run " + quote.Command("mrctl topic alter %s --config "+topicsetting.ValueSchemaValidation+"=true",
@@ -44,6 +46,7 @@ func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.Hea
 
 			if _, err := state.Version(subject, registry.Latest, true); err != nil && !metadata.IsFollowing(t) {
 				notes = append(notes, &multiraftv1.HealthReason{
+					Kind: healthkind.SubjectMissing,
 					What: fmt.Sprintf("topic %s requires subject %s, which does not exist", name, subject),
 					Why:  "the topic validates schemas, so its records are invalid until a schema is registered",
 					Try: "start a producer that registers its schema, or run " +

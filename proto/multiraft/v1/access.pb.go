@@ -247,13 +247,13 @@ func (x *ClientQuota) GetLimits() map[string]float64 {
 // AccessRule is an ACL, which allows or denies a principal an operation on a set of resources.
 type AccessRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Principal as User:NAME, User:* for all principals, or Group:NAME from cluster version 11.
+	// Principal as User:NAME, User:* for all principals, or Group:NAME.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// Operation: read, write, create, delete, alter, describe, cluster-action, describe-configs,
 	// alter-configs, idempotent-write or all.
 	Operation string `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
 	// Resource type: topic, group (a consumer group), transactional-id, subject (of the schema
-	// registry, from cluster version 10) or cluster.
+	// registry) or cluster.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Resource name, or * for all resources of the type. Ignored for the cluster.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
@@ -262,7 +262,7 @@ type AccessRule struct {
 	// If true, the ACL denies the operation. Deny takes precedence over allow.
 	Deny bool `protobuf:"varint,6,opt,name=deny,proto3" json:"deny,omitempty"`
 	// Client IP address or CIDR range to which the ACL applies. Empty means any address. The cluster
-	// stores the canonical form. A range requires cluster version 8.
+	// stores the canonical form.
 	Host string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
 	// If true, host is a CIDR range. This field is required to add an allow ACL with a range. The
 	// reason is that earlier versions stored ranges but never matched a client against them. A
@@ -391,8 +391,7 @@ type CreateUserRequest struct {
 	Rules []*AccessRule `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
 	// The user's quota. If absent, the default quota applies.
 	Quota *UserQuota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
-	// The user's groups. Builds that do not support cluster version 11 ignore this field, so check
-	// ListUsersResponse.version first.
+	// The user's groups.
 	Groups        []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -561,7 +560,7 @@ type AlterUserRequest struct {
 	// that credential. A quota limit changes only if the request sets it above 0 or resets it to the
 	// default quota.
 	Partly bool `protobuf:"varint,4,opt,name=partly,proto3" json:"partly,omitempty"`
-	// If present, replaces the user's groups. Requires cluster version 11.
+	// If present, replaces the user's groups.
 	Groups        *UserGroups `protobuf:"bytes,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -636,7 +635,6 @@ func (x *AlterUserRequest) GetGroups() *UserGroups {
 type AlterUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision of the cluster's users and ACLs after this change. Each change increases it by one.
-	// Older builds leave it 0.
 	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -867,8 +865,7 @@ func (x *DeleteUserResponse) GetRules() uint32 {
 type ListUsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the response includes the SCRAM credentials, for a backup. The call then fails with
-	// NOT_ALLOWED unless authorization is enabled and the caller is a super user (--admins). Older
-	// builds ignore this field.
+	// NOT_ALLOWED unless authorization is enabled and the caller is a super user (--admins).
 	WithKeys      bool `protobuf:"varint,1,opt,name=with_keys,json=withKeys,proto3" json:"with_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1023,10 +1020,10 @@ type ListUsersResponse struct {
 	Quota *UserQuota `protobuf:"bytes,3,opt,name=quota,proto3" json:"quota,omitempty"`
 	// True if the cluster rejects unauthenticated clients.
 	AuthenticationRequired bool `protobuf:"varint,4,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
-	// Active cluster version. Builds that do not support version 8 leave it 0.
+	// Active cluster version.
 	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	// All limits except the byte rates in the field quota and in UserSummary.quota, sorted by user and
-	// client ID. Empty before cluster version 11.
+	// All limits except the byte rates in the field quota and in UserSummary.quota, sorted by user
+	// and client ID.
 	ClientQuotas  []*ClientQuota `protobuf:"bytes,6,rep,name=client_quotas,json=clientQuotas,proto3" json:"client_quotas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1166,10 +1163,9 @@ type ChangeRulesResponse struct {
 	Added uint32 `protobuf:"varint,1,opt,name=added,proto3" json:"added,omitempty"`
 	// Number of ACLs removed, not counting ACLs that did not exist.
 	Removed uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
-	// The ACLs that were removed. Builds that do not support cluster version 8 leave it empty.
+	// The ACLs that were removed.
 	RemovedRules []*AccessRule `protobuf:"bytes,3,rep,name=removed_rules,json=removedRules,proto3" json:"removed_rules,omitempty"`
 	// Revision of the cluster's users and ACLs after this change. Each change increases it by one.
-	// Older builds leave it 0.
 	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1508,8 +1504,7 @@ type SetAuthorizationRequest struct {
 	// this field is set, the request has no effect once users or ACLs have been changed.
 	First *CreateUserRequest `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
 	// If present, the request sets only whether clients must authenticate, and the "on" field is
-	// ignored. Authentication can be required only while authorization is enabled. Requires cluster
-	// version 8. Earlier builds ignore this field, so check ListUsersResponse.version first.
+	// ignored. Authentication can be required only while authorization is enabled.
 	AuthenticationRequired *bool `protobuf:"varint,3,opt,name=authentication_required,json=authenticationRequired,proto3,oneof" json:"authentication_required,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache

@@ -38,8 +38,7 @@ const (
 //
 // AccessService manages users, ACLs and quotas. Every node serves it on its client address. A
 // change takes effect on each node as soon as that node receives it. Errors have the same format as
-// in LogService. Before cluster version 5, all calls fail with FAILED_PRECONDITION
-// (UPGRADE_INCOMPLETE).
+// in LogService.
 type AccessServiceClient interface {
 	// CreateUser creates a user, optionally together with ACLs. The call fails with ALREADY_EXISTS
 	// (USER_EXISTS) if the name is in use.
@@ -49,8 +48,7 @@ type AccessServiceClient interface {
 	// request sets another field. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
-	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it
-	// accepts only the byte rates of a user.
+	// AlterQuota sets or removes limits of a user, a client ID or both.
 	AlterQuota(ctx context.Context, in *AlterQuotaRequest, opts ...grpc.CallOption) (*AlterQuotaResponse, error)
 	// DeleteUser deletes a user and all ACLs and quotas for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.
@@ -175,8 +173,7 @@ func (c *accessServiceClient) SetAuthorization(ctx context.Context, in *SetAutho
 //
 // AccessService manages users, ACLs and quotas. Every node serves it on its client address. A
 // change takes effect on each node as soon as that node receives it. Errors have the same format as
-// in LogService. Before cluster version 5, all calls fail with FAILED_PRECONDITION
-// (UPGRADE_INCOMPLETE).
+// in LogService.
 type AccessServiceServer interface {
 	// CreateUser creates a user, optionally together with ACLs. The call fails with ALREADY_EXISTS
 	// (USER_EXISTS) if the name is in use.
@@ -186,8 +183,7 @@ type AccessServiceServer interface {
 	// request sets another field. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
-	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it
-	// accepts only the byte rates of a user.
+	// AlterQuota sets or removes limits of a user, a client ID or both.
 	AlterQuota(context.Context, *AlterQuotaRequest) (*AlterQuotaResponse, error)
 	// DeleteUser deletes a user and all ACLs and quotas for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.

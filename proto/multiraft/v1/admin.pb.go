@@ -816,27 +816,21 @@ type CreateTopicRequest struct {
 	RequestId []byte `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Retention limits. If absent, records are kept forever.
 	Retention *Retention `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"`
-	// Kafka topic settings to set. Older builds ignore this field.
+	// Kafka topic settings to set.
 	Settings []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
 	// Offset of the first record in each partition, from 0 to 2^60. Provide one value per partition,
-	// or none to start all partitions at 0. Before cluster version 4, the call fails with
-	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE). Older builds ignore this field, so check
-	// CreateTopicResponse.first_offsets.
+	// or none to start all partitions at 0.
 	FirstOffsets []int64 `protobuf:"varint,7,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
 	// True if a node creates the topic because a Kafka client has used its name. The call then fails
 	// with INVALID_ARGUMENT if the name is blocked. See ListAutoCreateBlocks.
 	AutoCreate bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
 	// Whether the topic is compacted by key. If this field is absent, the topic is compacted when its
-	// cleanup.policy includes "compact" and the cluster version is at least 8. Older builds ignore
-	// this field.
+	// cleanup.policy includes "compact".
 	Compacting *bool `protobuf:"varint,9,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	// Nodes of each partition, which is then pinned. Provide one entry per partition, each with as
-	// many nodes as the replication factor, or none to let the cluster choose. Before cluster version
-	// 9, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE). Older builds ignore this
-	// field.
+	// many nodes as the replication factor, or none to let the cluster choose.
 	Assignments []*ReplicaAssignment `protobuf:"bytes,10,rep,name=assignments,proto3" json:"assignments,omitempty"`
-	// If set, the topic follows this source, and rejects producers until it is promoted. Requires
-	// cluster version 9. Older builds ignore this field, so call MirrorService.ListMirrors first.
+	// If set, the topic follows this source, and rejects producers until it is promoted.
 	Mirror        *MirrorSource `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -957,7 +951,7 @@ type MirrorSource struct {
 	// Kafka topic ID at the source, 16 bytes. All are zero if the source has no topic IDs.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// What the topic's copier selects. While a topic with a selection follows its source, it rejects
-	// changes of its partitions and settings without from_source. Ignored before cluster version 10.
+	// changes of its partitions and settings without from_source.
 	Selection     *MirrorSelection `protobuf:"bytes,3,opt,name=selection,proto3" json:"selection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1300,15 +1294,13 @@ type AlterTopicRequest struct {
 	RetentionMs *int64 `protobuf:"varint,3,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
 	// New retention size per partition in bytes. Absent means unchanged, and 0 means no size limit.
 	RetentionBytes *int64 `protobuf:"varint,4,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
-	// New replication factor, 1 to 7. Absent means unchanged. Older builds ignore this field and omit
-	// replicas from the response.
+	// New replication factor, 1 to 7. Absent means unchanged.
 	Replicas *uint32 `protobuf:"varint,5,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
 	// Kafka topic settings to change. Other settings keep their values. The changes are validated
 	// together and applied atomically.
 	Settings []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Turns compaction on or off. Turning it on requires cluster version 8 and a cleanup.policy that
-	// includes "compact". If this field is absent, compaction is turned on or off only by a change of
-	// cleanup.policy. Older builds ignore this field.
+	// Turns compaction on or off. Turning it on requires a cleanup.policy that includes "compact". If
+	// this field is absent, compaction is turned on or off only by a change of cleanup.policy.
 	Compacting *bool `protobuf:"varint,7,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	// True if the change copies the source of a following topic. A promoted topic then rejects it.
 	FromSource    bool `protobuf:"varint,8,opt,name=from_source,json=fromSource,proto3" json:"from_source,omitempty"`
@@ -2904,7 +2896,6 @@ type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the metadata leader responds after it has confirmed its leadership, or the request
 	// fails. Otherwise a node that cannot reach the leader uses its own metadata, which may be stale.
-	// Builds that predate cluster version 9 ignore this field.
 	RequireLeader bool `protobuf:"varint,1,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3309,7 +3300,7 @@ type ClusterStatusResponse struct {
 	// URL or directory of the remote storage. Empty if no node has any.
 	RemoteStorage string `protobuf:"bytes,21,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
 	// Numbers of the disaster recoveries that existing partitions have undergone, in ascending order.
-	// It never includes a recovery that was undone. Older builds omit this field.
+	// It never includes a recovery that was undone.
 	PartitionRecoveries []uint64 `protobuf:"varint,22,rep,packed,name=partition_recoveries,json=partitionRecoveries,proto3" json:"partition_recoveries,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -3471,7 +3462,14 @@ type HealthReason struct {
 	// In NodeStatusResponse.findings, the node whose disk lacks space, or 0.
 	FullNodeId uint64 `protobuf:"varint,4,opt,name=full_node_id,json=fullNodeId,proto3" json:"full_node_id,omitempty"`
 	// In a list of problems by cause, the number of Raft groups that the finding stands for, or 0.
-	RaftGroups    uint32 `protobuf:"varint,5,opt,name=raft_groups,json=raftGroups,proto3" json:"raft_groups,omitempty"`
+	RaftGroups uint32 `protobuf:"varint,5,opt,name=raft_groups,json=raftGroups,proto3" json:"raft_groups,omitempty"`
+	// Stable name of the kind of finding, such as "node-down". Programs should use this field, because
+	// the texts can change. It is empty if a node of release 0.6.0 has produced the finding.
+	Kind string `protobuf:"bytes,6,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The node that the finding is about, or 0 if it is not about exactly one node.
+	NodeId uint64 `protobuf:"varint,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The Raft group that the finding is about, or 0 if it is not about exactly one Raft group.
+	GroupId       uint64 `protobuf:"varint,8,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3541,6 +3539,27 @@ func (x *HealthReason) GetRaftGroups() uint32 {
 	return 0
 }
 
+func (x *HealthReason) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *HealthReason) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *HealthReason) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
 // ClusterHealthResponse is the result of a cluster health check.
 type ClusterHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3550,7 +3569,7 @@ type ClusterHealthResponse struct {
 	Reasons []*HealthReason `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// Warnings that do not make the cluster unhealthy.
 	Notes []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
-	// The reasons, merged into one problem for each cause. Earlier releases leave it empty.
+	// The reasons, merged into one problem for each cause.
 	Problems      []*HealthReason `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4021,8 +4040,8 @@ func (x *ReplicaStatus) GetTiering() *PartitionTiering {
 	return nil
 }
 
-// CopyProgress counts the data that the current leaders have sent for unfinished replica copies. The
-// counts drop when a copy ends or a leader changes. Older builds omit this message.
+// CopyProgress counts the data that the current leaders have sent for unfinished replica copies.
+// The counts drop when a copy ends or a leader changes.
 type CopyProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Snapshot bytes sent.
@@ -4675,9 +4694,9 @@ type NodeStatusRequest struct {
 	NodeId uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// If true, each replica also reports its internal state. Requires 1 to 16 group_ids.
 	Detail bool `protobuf:"varint,80,opt,name=detail,proto3" json:"detail,omitempty"`
-	// If true, the response includes the field activity. Older builds ignore this field.
+	// If true, the response includes the field activity.
 	Activity bool `protobuf:"varint,81,opt,name=activity,proto3" json:"activity,omitempty"`
-	// If present, the response includes the field clients. Older builds ignore this field.
+	// If present, the response includes the field clients.
 	Clients       *ListClientsRequest `protobuf:"bytes,82,opt,name=clients,proto3" json:"clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4772,10 +4791,9 @@ type NodeStatusResponse struct {
 	DiskFreeBytes uint64 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Total size of the disk in bytes.
 	DiskBytes uint64 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
-	// Advertised addresses for Kafka clients. The node serves them only once the cluster version
-	// supports the Kafka protocol.
+	// Advertised addresses for Kafka clients.
 	KafkaAddrs []string `protobuf:"bytes,53,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
-	// True if the cluster version allows serving Kafka clients but the node is not serving them yet.
+	// True if the node has a Kafka listener but is not serving Kafka clients yet.
 	KafkaClosed bool `protobuf:"varint,54,opt,name=kafka_closed,json=kafkaClosed,proto3" json:"kafka_closed,omitempty"`
 	// Recent warnings about the consumer groups that the node coordinates. Set only if group_ids is
 	// empty.
@@ -4791,13 +4809,13 @@ type NodeStatusResponse struct {
 	DiskGarbageBytes uint64 `protobuf:"varint,64,opt,name=disk_garbage_bytes,json=diskGarbageBytes,proto3" json:"disk_garbage_bytes,omitempty"`
 	// Warnings about queues in the partitions that the node leads. Set only if group_ids is empty.
 	QueueNotes []*HealthReason `protobuf:"bytes,65,rep,name=queue_notes,json=queueNotes,proto3" json:"queue_notes,omitempty"`
-	// State of the node's sealing. Absent before cluster version 10.
+	// State of the node's sealing.
 	Sealing *SealingStatus `protobuf:"bytes,66,opt,name=sealing,proto3" json:"sealing,omitempty"`
 	// Offsets and backlogs that the node has in memory. Set only if the request set activity.
 	Activity *NodeActivity `protobuf:"bytes,67,opt,name=activity,proto3" json:"activity,omitempty"`
 	// Absent if the node has no remote storage.
 	RemoteStorage *RemoteStorageStatus `protobuf:"bytes,68,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	// A hash that is equal on nodes with the same super users. Empty before release 0.5.0.
+	// A hash that is equal on nodes with the same super users.
 	SuperUsersHash []byte `protobuf:"bytes,69,opt,name=super_users_hash,json=superUsersHash,proto3" json:"super_users_hash,omitempty"`
 	// The links to the peers that are slow or relayed. Empty before release 0.6.0.
 	ImpairedLinks []*ImpairedLink `protobuf:"bytes,70,rep,name=impaired_links,json=impairedLinks,proto3" json:"impaired_links,omitempty"`
@@ -5794,22 +5812,20 @@ type RegisterNodeRequest struct {
 	// Highest cluster version that the node supports. The request is rejected if this version is
 	// below the active cluster version.
 	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Up to 16 addresses on which the node serves Kafka clients, as host:port. Sent since cluster
-	// version 4.
+	// Up to 16 addresses on which the node serves Kafka clients, as host:port.
 	KafkaAddrs []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
-	// Size of the largest record batch for which the node has memory. Sent since cluster version 10.
+	// Size of the largest record batch for which the node has memory.
 	BatchBytesMax uint32 `protobuf:"varint,11,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
-	// URL or directory of the node's remote storage. Sent since cluster version 10.
+	// URL or directory of the node's remote storage.
 	RemoteStorage string `protobuf:"bytes,12,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	// Listener name for each element of kafka_addrs, or empty if it has none. Sent since cluster
-	// version 10.
+	// Listener name for each element of kafka_addrs, or empty if it has none.
 	KafkaListenerNames []string `protobuf:"bytes,13,rep,name=kafka_listener_names,json=kafkaListenerNames,proto3" json:"kafka_listener_names,omitempty"`
 	// For each element of kafka_addrs, whether the listener's own settings require a login or a
-	// client certificate. Sent since cluster version 10.
+	// client certificate.
 	KafkaListenerRequiresAuth []bool `protobuf:"varint,14,rep,packed,name=kafka_listener_requires_auth,json=kafkaListenerRequiresAuth,proto3" json:"kafka_listener_requires_auth,omitempty"`
-	// Memory limit of the node in bytes, or 0 if it has none. Sent since cluster version 11.
+	// Memory limit of the node in bytes, or 0 if it has none.
 	MemoryBytes uint64 `protobuf:"varint,15,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	// Number of replicas for which the node has memory, or 0. Sent since cluster version 11.
+	// Number of replicas for which the node has memory, or 0.
 	ReplicasMax   uint64 `protobuf:"varint,16,opt,name=replicas_max,json=replicasMax,proto3" json:"replicas_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6586,8 +6602,7 @@ type CanStopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node ID.
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Name of a rack whose nodes would all stop together. Older builds ignore this field, and fail
-	// with NOT_FOUND (UNKNOWN_NODE) because node_id is 0.
+	// Name of a rack whose nodes would all stop together.
 	Rack          string `protobuf:"bytes,2,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6646,7 +6661,7 @@ type CanStopResponse struct {
 	Reasons []*HealthReason `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// Warnings that do not affect can_stop.
 	Notes []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
-	// The reasons, merged into one problem for each cause. Earlier releases leave it empty.
+	// The reasons, merged into one problem for each cause.
 	Problems      []*HealthReason `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7420,7 +7435,7 @@ type SetRebalancingRequest struct {
 	// True to allow automatic moves.
 	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	// True to allow, from now on, the moves that only even out a topic. False changes nothing. A new
-	// cluster allows them from the start. Requires cluster version 11.
+	// cluster allows them from the start.
 	SpreadTopics  bool `protobuf:"varint,2,opt,name=spread_topics,json=spreadTopics,proto3" json:"spread_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8248,9 +8263,9 @@ type VerifyRemoteObjectsRequest struct {
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// 0, or next_offset of the previous response.
 	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
-	// If set, the call checks only the last section of up to 16 objects, in this location, which must be
-	// the leader's but need not be claimed. The response has an object only if that is missing or corrupt.
-	// Since cluster version 11.
+	// If set, the call checks only the last section of up to 16 objects, in this location, which must
+	// be the leader's but need not be claimed. The response has an object only if that is missing or
+	// corrupt.
 	CopyLocation  string `protobuf:"bytes,4,opt,name=copy_location,json=copyLocation,proto3" json:"copy_location,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8403,9 +8418,9 @@ type ClaimRemoteStorageRequest struct {
 	// If true, claims the bucket even if it has none of the cluster's records. If no topic was ever
 	// tiered, except purged ones, it also has the effect of move.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
-	// If true, changes the cluster's location to the one that all nodes have. That location must have the
-	// owner object and all retained objects, unless no topic has remote records. Repeat the call while the
-	// response has is_checking. Since cluster version 11.
+	// If true, changes the cluster's location to the one that all nodes have. That location must have
+	// the owner object and all retained objects, unless no topic has remote records. Repeat the call
+	// while the response has is_checking.
 	Move          bool `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8701,7 +8716,7 @@ type ListClientsResponse struct {
 	Users []*ClientUsage `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
 	// One entry for each combination of user and client ID.
 	Clients []*ClientUsage `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
-	// Nodes that are not included, because they did not respond or run an earlier release.
+	// Nodes that are not included, because they did not respond.
 	MissingNodes  []uint64 `protobuf:"varint,3,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9175,7 +9190,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\x12%\n" +
 	"\x0eremote_storage\x18\x15 \x01(\tR\rremoteStorage\x121\n" +
 	"\x14partition_recoveries\x18\x16 \x03(\x04R\x13partitionRecoveries\"\x16\n" +
-	"\x14ClusterHealthRequest\"\x89\x01\n" +
+	"\x14ClusterHealthRequest\"\xd1\x01\n" +
 	"\fHealthReason\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\x12\x10\n" +
@@ -9183,7 +9198,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\ffull_node_id\x18\x04 \x01(\x04R\n" +
 	"fullNodeId\x12\x1f\n" +
 	"\vraft_groups\x18\x05 \x01(\rR\n" +
-	"raftGroups\"\xd1\x01\n" +
+	"raftGroups\x12\x12\n" +
+	"\x04kind\x18\x06 \x01(\tR\x04kind\x12\x17\n" +
+	"\anode_id\x18\a \x01(\x04R\x06nodeId\x12\x19\n" +
+	"\bgroup_id\x18\b \x01(\x04R\agroupId\"\xd1\x01\n" +
 	"\x15ClusterHealthResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x124\n" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +

@@ -85,7 +85,6 @@ type AdminServiceClient interface {
 	//
 	// A replication factor change returns once the change is committed. The cluster then adds or
 	// removes replicas in the background, and Describe shows the progress. The call fails with
-	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE) if the cluster version is too low, and with
 	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if there are too few nodes.
 	//
 	// The call fails with NOT_FOUND if the topic does not exist, and with INVALID_ARGUMENT if the
@@ -97,9 +96,8 @@ type AdminServiceClient interface {
 	// succeeds, so the call is safe to retry.
 	//
 	// The call fails with NOT_FOUND if the topic does not exist, with INVALID_ARGUMENT if the count
-	// is too low or too high, with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) if the cluster version is
-	// too low, and with FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the
-	// number of nodes.
+	// is too low or too high, and with FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication
+	// factor exceeds the number of nodes.
 	AddPartitions(ctx context.Context, in *AddPartitionsRequest, opts ...grpc.CallOption) (*AddPartitionsResponse, error)
 	// DeleteTopic deletes a topic and all its records. The call returns once the deletion is
 	// committed, and the name can be reused immediately. UndeleteTopic can restore the topic for the
@@ -128,15 +126,13 @@ type AdminServiceClient interface {
 	// retention of an existing topic, and is safe to retry.
 	//
 	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with
-	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes,
-	// and with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) before cluster version 10.
+	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes.
 	AlterClusterDefaults(ctx context.Context, in *AlterClusterDefaultsRequest, opts ...grpc.CallOption) (*AlterClusterDefaultsResponse, error)
 	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
 	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(ctx context.Context, in *ListAutoCreateBlocksRequest, opts ...grpc.CallOption) (*ListAutoCreateBlocksResponse, error)
 	// UnblockAutoCreate allows the auto-creation of one blocked topic name, or of all names. The call
-	// succeeds for a name that is not blocked, so it is safe to retry. Before cluster version 8, the
-	// call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// succeeds for a name that is not blocked, so it is safe to retry.
 	UnblockAutoCreate(ctx context.Context, in *UnblockAutoCreateRequest, opts ...grpc.CallOption) (*UnblockAutoCreateResponse, error)
 	// BlockAutoCreate is an internal RPC that blocks the auto-creation of topics. A node calls it
 	// before rejecting a Kafka CreateTopics request because of the request's topic settings.
@@ -167,7 +163,7 @@ type AdminServiceClient interface {
 	// call to check the progress.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
 	// DemoteNode starts or cancels a demotion. A demoted node keeps its replicas, but transfers its
-	// leaderships to other nodes. The call does not wait for the transfers. Since cluster version 11.
+	// leaderships to other nodes. The call does not wait for the transfers.
 	DemoteNode(ctx context.Context, in *DemoteNodeRequest, opts ...grpc.CallOption) (*DemoteNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
@@ -182,36 +178,30 @@ type AdminServiceClient interface {
 	// rack, stopped now.
 	CanStop(ctx context.Context, in *CanStopRequest, opts ...grpc.CallOption) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
-	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
-	// version 8, the call replaces any automatic move of the partition. It also pins the partition,
-	// which excludes it from later automatic moves.
+	// immediately. To check the progress, repeat the call with the returned target_id. The call
+	// replaces any automatic move of the partition. It also pins the partition, which excludes it
+	// from later automatic moves.
 	MovePartition(ctx context.Context, in *MovePartitionRequest, opts ...grpc.CallOption) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
 	// DescribeRebalancing returns the automatic replica moves that are running and planned, and the
-	// pinned partitions. Before cluster version 8, the call fails with FAILED_PRECONDITION
-	// (UPGRADE_INCOMPLETE).
+	// pinned partitions.
 	DescribeRebalancing(ctx context.Context, in *DescribeRebalancingRequest, opts ...grpc.CallOption) (*DescribeRebalancingResponse, error)
-	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
-	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
 	SetRebalancing(ctx context.Context, in *SetRebalancingRequest, opts ...grpc.CallOption) (*SetRebalancingResponse, error)
-	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes. Before
-	// cluster version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes.
 	SetSealing(ctx context.Context, in *SetSealingRequest, opts ...grpc.CallOption) (*SetSealingResponse, error)
 	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
-	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
-	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// succeeds for a partition that is not pinned, so it is safe to retry.
 	UnpinPartitions(ctx context.Context, in *UnpinPartitionsRequest, opts ...grpc.CallOption) (*UnpinPartitionsResponse, error)
-	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects. Before cluster
-	// version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects.
 	VerifyRemoteObjects(ctx context.Context, in *VerifyRemoteObjectsRequest, opts ...grpc.CallOption) (*VerifyRemoteObjectsResponse, error)
 	// FindRemoteObject reports whether the receiving node's bucket has an object. Nodes call it to check
 	// that they share one bucket.
 	FindRemoteObject(ctx context.Context, in *FindRemoteObjectRequest, opts ...grpc.CallOption) (*FindRemoteObjectResponse, error)
 	// ClaimRemoteStorage makes this cluster the owner of its bucket, so that it deletes objects again
-	// after a conflict with a clone. It is safe to retry. Before cluster version 10, the call fails with
-	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// after a conflict with a clone. It is safe to retry.
 	ClaimRemoteStorage(ctx context.Context, in *ClaimRemoteStorageRequest, opts ...grpc.CallOption) (*ClaimRemoteStorageResponse, error)
 	// FindCorruptPack searches a compacted partition for a pack (a Raft entry of compacted records)
 	// that the leader cannot read. One call checks a limited number of packs.
@@ -655,7 +645,6 @@ type AdminServiceServer interface {
 	//
 	// A replication factor change returns once the change is committed. The cluster then adds or
 	// removes replicas in the background, and Describe shows the progress. The call fails with
-	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE) if the cluster version is too low, and with
 	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if there are too few nodes.
 	//
 	// The call fails with NOT_FOUND if the topic does not exist, and with INVALID_ARGUMENT if the
@@ -667,9 +656,8 @@ type AdminServiceServer interface {
 	// succeeds, so the call is safe to retry.
 	//
 	// The call fails with NOT_FOUND if the topic does not exist, with INVALID_ARGUMENT if the count
-	// is too low or too high, with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) if the cluster version is
-	// too low, and with FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the
-	// number of nodes.
+	// is too low or too high, and with FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication
+	// factor exceeds the number of nodes.
 	AddPartitions(context.Context, *AddPartitionsRequest) (*AddPartitionsResponse, error)
 	// DeleteTopic deletes a topic and all its records. The call returns once the deletion is
 	// committed, and the name can be reused immediately. UndeleteTopic can restore the topic for the
@@ -698,15 +686,13 @@ type AdminServiceServer interface {
 	// retention of an existing topic, and is safe to retry.
 	//
 	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with
-	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes,
-	// and with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) before cluster version 10.
+	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes.
 	AlterClusterDefaults(context.Context, *AlterClusterDefaultsRequest) (*AlterClusterDefaultsResponse, error)
 	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
 	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(context.Context, *ListAutoCreateBlocksRequest) (*ListAutoCreateBlocksResponse, error)
 	// UnblockAutoCreate allows the auto-creation of one blocked topic name, or of all names. The call
-	// succeeds for a name that is not blocked, so it is safe to retry. Before cluster version 8, the
-	// call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// succeeds for a name that is not blocked, so it is safe to retry.
 	UnblockAutoCreate(context.Context, *UnblockAutoCreateRequest) (*UnblockAutoCreateResponse, error)
 	// BlockAutoCreate is an internal RPC that blocks the auto-creation of topics. A node calls it
 	// before rejecting a Kafka CreateTopics request because of the request's topic settings.
@@ -737,7 +723,7 @@ type AdminServiceServer interface {
 	// call to check the progress.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	// DemoteNode starts or cancels a demotion. A demoted node keeps its replicas, but transfers its
-	// leaderships to other nodes. The call does not wait for the transfers. Since cluster version 11.
+	// leaderships to other nodes. The call does not wait for the transfers.
 	DemoteNode(context.Context, *DemoteNodeRequest) (*DemoteNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
@@ -752,36 +738,30 @@ type AdminServiceServer interface {
 	// rack, stopped now.
 	CanStop(context.Context, *CanStopRequest) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
-	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
-	// version 8, the call replaces any automatic move of the partition. It also pins the partition,
-	// which excludes it from later automatic moves.
+	// immediately. To check the progress, repeat the call with the returned target_id. The call
+	// replaces any automatic move of the partition. It also pins the partition, which excludes it
+	// from later automatic moves.
 	MovePartition(context.Context, *MovePartitionRequest) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	// DescribeRebalancing returns the automatic replica moves that are running and planned, and the
-	// pinned partitions. Before cluster version 8, the call fails with FAILED_PRECONDITION
-	// (UPGRADE_INCOMPLETE).
+	// pinned partitions.
 	DescribeRebalancing(context.Context, *DescribeRebalancingRequest) (*DescribeRebalancingResponse, error)
-	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
-	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
 	SetRebalancing(context.Context, *SetRebalancingRequest) (*SetRebalancingResponse, error)
-	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes. Before
-	// cluster version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes.
 	SetSealing(context.Context, *SetSealingRequest) (*SetSealingResponse, error)
 	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
-	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
-	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// succeeds for a partition that is not pinned, so it is safe to retry.
 	UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error)
-	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects. Before cluster
-	// version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects.
 	VerifyRemoteObjects(context.Context, *VerifyRemoteObjectsRequest) (*VerifyRemoteObjectsResponse, error)
 	// FindRemoteObject reports whether the receiving node's bucket has an object. Nodes call it to check
 	// that they share one bucket.
 	FindRemoteObject(context.Context, *FindRemoteObjectRequest) (*FindRemoteObjectResponse, error)
 	// ClaimRemoteStorage makes this cluster the owner of its bucket, so that it deletes objects again
-	// after a conflict with a clone. It is safe to retry. Before cluster version 10, the call fails with
-	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	// after a conflict with a clone. It is safe to retry.
 	ClaimRemoteStorage(context.Context, *ClaimRemoteStorageRequest) (*ClaimRemoteStorageResponse, error)
 	// FindCorruptPack searches a compacted partition for a pack (a Raft entry of compacted records)
 	// that the leader cannot read. One call checks a limited number of packs.

@@ -493,7 +493,7 @@ type DescribeConsumerGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// If true, the node does not measure the lag. Older builds ignore this field.
+	// If true, the node does not measure the lag.
 	SkipLag       bool `protobuf:"varint,2,opt,name=skip_lag,json=skipLag,proto3" json:"skip_lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -708,7 +708,7 @@ type ConsumerPosition struct {
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// ID of the member that is assigned the partition, or empty.
 	MemberId string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// True if a mirror's copier stored the committed offset. Older builds omit this field.
+	// True if a mirror's copier stored the committed offset.
 	Copied *bool `protobuf:"varint,8,opt,name=copied,proto3,oneof" json:"copied,omitempty"`
 	// Log end offset. While a transaction is open, this field holds the last stable offset instead,
 	// unless the consumer group has already read past that offset. If the partition leader did not

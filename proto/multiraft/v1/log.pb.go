@@ -375,23 +375,21 @@ type AppendItem struct {
 	// If true, the records keep their timestamps and their timestamp type, regardless of the topic's
 	// message.timestamp.* settings. A restore from a backup sets this field. The caller needs the
 	// alter-configs permission on the topic if the topic has one of those settings, or if the batch
-	// has the timestamp type LogAppendTime. Older builds ignore this field, and do not support those
-	// settings.
+	// has the timestamp type LogAppendTime.
 	KeepTimestamps bool `protobuf:"varint,8,opt,name=keep_timestamps,json=keepTimestamps,proto3" json:"keep_timestamps,omitempty"`
 	// If true, the node stores the batch at the base offset in the batch's header instead of
 	// assigning the next offset. The batch may skip offsets. The base offset must not be below the
 	// partition's high watermark. If it is higher, the offsets in between stay without records.
 	// Restoring a compacted topic from a backup sets this field. The caller needs the alter
-	// permission on the topic. Requires cluster version 8; older builds ignore this field.
+	// permission on the topic.
 	KeepOffsets bool `protobuf:"varint,9,opt,name=keep_offsets,json=keepOffsets,proto3" json:"keep_offsets,omitempty"`
 	// Transactional ID of the producer, or empty. If set, the batch becomes part of the producer's
 	// transaction, and opens the transaction if necessary (see TransactionService). The item must
 	// then use the batch field, and the batch must have the transactional flag and the transaction's
-	// producer ID and epoch. Older builds ignore this field, but reject a batch with that flag.
+	// producer ID and epoch.
 	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	// If present, the node stores the item only if the partition's high watermark equals this value.
-	// Otherwise the item fails with OFFSET_IN_USE. Older builds ignore this field, so check
-	// DescribeResponse.takes_expected_offset first.
+	// Otherwise the item fails with OFFSET_IN_USE.
 	ExpectedOffset *int64 `protobuf:"varint,11,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -558,8 +556,8 @@ type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Partition that stores the records.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Offset of the first record. Older builds return -1 for a duplicate that is older than the
-	// producer's last five batches. Current builds reject such a batch with SEQUENCE_GAP.
+	// Offset of the first record. A duplicate that is older than the producer's last five batches is
+	// rejected with SEQUENCE_GAP.
 	FirstOffset int64 `protobuf:"varint,2,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
 	// Number of records in the batch.
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
@@ -1044,20 +1042,17 @@ type ReadRequest struct {
 	// batch, even if the batch is larger.
 	MaxBytes uint32 `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// If true, the node returns batches as stored, possibly compressed with gzip, snappy, lz4 or
-	// zstd. If false, the node decompresses all batches. Older builds ignore this field.
+	// zstd. If false, the node decompresses all batches.
 	TakesCompressed bool `protobuf:"varint,9,opt,name=takes_compressed,json=takesCompressed,proto3" json:"takes_compressed,omitempty"`
 	// If true, the leader epoch field of each batch holds the time at which the leader stored the
-	// batch, in unsigned Unix seconds. Older builds ignore this field and return epochs, which never
-	// exceed 1,500,000,000.
+	// batch, in unsigned Unix seconds.
 	LogTimes bool `protobuf:"varint,10,opt,name=log_times,json=logTimes,proto3" json:"log_times,omitempty"`
 	// If true, the node returns batches of the timestamp type LogAppendTime as stored. If false, the
 	// node converts them to uncompressed batches of the type CreateTime with the same timestamps.
-	// Older builds ignore this field, and store no such batches.
 	TakesLogAppendTime bool `protobuf:"varint,11,opt,name=takes_log_append_time,json=takesLogAppendTime,proto3" json:"takes_log_append_time,omitempty"`
 	// If true, the client accepts gaps (offsets that have no record, as on a compacted topic) and
 	// batches with the transactional flag. If false, the stream fails with FAILED_PRECONDITION
-	// (OFFSET_GAP) at the first gap or transactional batch. Older builds ignore this field, and store
-	// no gaps or transactional batches.
+	// (OFFSET_GAP) at the first gap or transactional batch.
 	TakesGaps bool `protobuf:"varint,12,opt,name=takes_gaps,json=takesGaps,proto3" json:"takes_gaps,omitempty"`
 	// If true, the node may read past to_offset on a compacted topic, as described for
 	// ReadResponse.end_offset. Set this field if to_offset is the end_offset of an earlier stream
@@ -1065,21 +1060,21 @@ type ReadRequest struct {
 	EndMayMove bool `protobuf:"varint,13,opt,name=end_may_move,json=endMayMove,proto3" json:"end_may_move,omitempty"`
 	// If true, the stream includes the records of open and aborted transactions, and the end of the
 	// partition is its high watermark. If false, the end is its last stable offset. A stream never
-	// includes transaction markers. Older builds ignore this field, and store no transactions.
+	// includes transaction markers.
 	Uncommitted bool `protobuf:"varint,14,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
 	// Rack of the client, or empty. If set, the node may end the stream with ReadResponse.redirect.
 	// Also, a follower that is not up to date then fails the call with NOT_LEADER or NO_LEADER
-	// instead of waiting for records. Ignored before cluster version 8, and by older builds.
+	// instead of waiting for records.
 	Rack string `protobuf:"bytes,15,opt,name=rack,proto3" json:"rack,omitempty"`
 	// Minimum time from the start of the stream until the node may send a redirect, in milliseconds.
 	// Set this field after a read has failed on the node that a redirect pointed to.
 	RedirectAfterMs uint32 `protobuf:"varint,16,opt,name=redirect_after_ms,json=redirectAfterMs,proto3" json:"redirect_after_ms,omitempty"`
 	// ID of the consumer group member that is reading, or empty. The cluster uses the ID to determine
-	// whether the members of a lagging consumer group are fetching. Older builds ignore this field.
+	// whether the members of a lagging consumer group are fetching.
 	MemberId string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// When resuming a read, the ReadResponse.recovery value of the interrupted stream. If a later
 	// disaster recovery truncated the log below offset, the read starts at the truncation point, and
-	// next_offset in the first response is lower than offset. Older builds ignore this field.
+	// next_offset in the first response is lower than offset.
 	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1311,7 +1306,7 @@ type ReadResponse struct {
 	// rack, and never in the first response. The response has no batches and ends the stream.
 	Redirect *NodeAddress `protobuf:"bytes,8,opt,name=redirect,proto3" json:"redirect,omitempty"`
 	// Number of the cluster's latest disaster recovery, or 0 if there has been none. Set only in the
-	// first response. Older builds omit this field.
+	// first response.
 	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1616,7 +1611,7 @@ type PartitionInfo struct {
 	// by the leader. Set only if the request set linearizable.
 	CleanEnd int64 `protobuf:"varint,9,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
 	// First offset of the oldest open transaction, or the high watermark if there is none. Set only
-	// if the request set linearizable. Older builds omit this field, and store no transactions.
+	// if the request set linearizable.
 	LastStableOffset *int64 `protobuf:"varint,10,opt,name=last_stable_offset,json=lastStableOffset,proto3,oneof" json:"last_stable_offset,omitempty"`
 	// True if an operator chose the partition's nodes, so automatic moves skip it.
 	Pinned bool `protobuf:"varint,11,opt,name=pinned,proto3" json:"pinned,omitempty"`
@@ -1747,7 +1742,7 @@ type NodeAddress struct {
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Client address, as host:port.
 	ClientAddr string `protobuf:"bytes,2,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
-	// Rack of the node, or empty if not configured. Older builds omit this field.
+	// Rack of the node, or empty if not configured.
 	Rack          string `protobuf:"bytes,3,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1822,11 +1817,9 @@ type DescribeResponse struct {
 	// Retention size per partition in bytes. The oldest records are deleted as long as at least this
 	// many bytes remain. 0 means no size limit.
 	RetentionBytes int64 `protobuf:"varint,7,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
-	// True if the cluster accepts compressed batches. Once true, the value stays true. False if an
-	// upgrade has not been finalized or the node runs a build without compression support.
+	// Always true: the cluster accepts compressed batches.
 	TakesCompressed bool `protobuf:"varint,8,opt,name=takes_compressed,json=takesCompressed,proto3" json:"takes_compressed,omitempty"`
-	// True if the cluster supports AppendItem.expected_offset, which requires cluster version 9. Once
-	// true, the value stays true.
+	// Always true: the cluster supports AppendItem.expected_offset.
 	TakesExpectedOffset bool `protobuf:"varint,9,opt,name=takes_expected_offset,json=takesExpectedOffset,proto3" json:"takes_expected_offset,omitempty"`
 	// True if the topic follows a source cluster, and therefore rejects producers.
 	Following bool `protobuf:"varint,10,opt,name=following,proto3" json:"following,omitempty"`
@@ -1838,8 +1831,7 @@ type DescribeResponse struct {
 	// The values to which retention.ms and retention.bytes return if they are reset. A setting is
 	// listed only if it had a cluster-wide default when the topic was created.
 	RetentionDefaults map[string]string `protobuf:"bytes,92,rep,name=retention_defaults,json=retentionDefaults,proto3" json:"retention_defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Size of the largest batch for which all nodes have memory, or 0 before cluster version 10. The
-	// topic's own limit can be lower.
+	// Size of the largest batch for which all nodes have memory. The topic's own limit can be lower.
 	BatchBytesMax uint32 `protobuf:"varint,93,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	// True if tiered storage is or was ever on, so the bucket may have records of the topic.
 	WasTiered bool `protobuf:"varint,94,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`

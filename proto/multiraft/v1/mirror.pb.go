@@ -30,9 +30,9 @@ const (
 	// The source deleted the records before they were copied.
 	MirrorGapCause_MIRROR_GAP_CAUSE_UNSPECIFIED MirrorGapCause = 0
 	// The source compacted the range before it was copied, and may have removed tombstones of copied
-	// keys. Requires cluster version 10.
+	// keys.
 	MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED MirrorGapCause = 1
-	// An operator skipped records that cannot be copied. Requires cluster version 10.
+	// An operator skipped records that cannot be copied.
 	MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED MirrorGapCause = 2
 	// Like MIRROR_GAP_CAUSE_COMPACTED, but no key is known to be affected. The copier compares the
 	// partition with its source, and then removes the fault or changes its cause.
@@ -209,7 +209,7 @@ type ListMirrorsResponse struct {
 	DefaultReplicas uint32 `protobuf:"varint,10,opt,name=default_replicas,json=defaultReplicas,proto3" json:"default_replicas,omitempty"`
 	// Source topics that a copier leaves out by default or because of --exclude-topic, sorted.
 	ExcludedTopics []string `protobuf:"bytes,11,rep,name=excluded_topics,json=excludedTopics,proto3" json:"excluded_topics,omitempty"`
-	// Cluster version. Older builds omit this field.
+	// Cluster version.
 	ClusterVersion uint32 `protobuf:"varint,12,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -867,13 +867,12 @@ type StartMirrorRequest struct {
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The source topic.
 	Source *MirrorSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// Faults to record together with the start. Requires cluster version 10.
+	// Faults to record together with the start.
 	Faults []*MirrorFault `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
 	// Removes the divergences, and the compacted and unverified gaps, whose time_ms is at most this
-	// value. The caller must have compared their partitions with the source. Requires cluster version
-	// 10.
+	// value. The caller must have compared their partitions with the source.
 	ResolvesFaultsUntilMs int64 `protobuf:"varint,4,opt,name=resolves_faults_until_ms,json=resolvesFaultsUntilMs,proto3" json:"resolves_faults_until_ms,omitempty"`
-	// If true, the call fails unless the topic already follows. Requires cluster version 10.
+	// If true, the call fails unless the topic already follows.
 	OnlyIfFollowing bool `protobuf:"varint,5,opt,name=only_if_following,json=onlyIfFollowing,proto3" json:"only_if_following,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1044,8 +1043,8 @@ type PromoteMirrorsRequest struct {
 	// True if the source may have more records. The topics then accept no more copied offsets, because
 	// the output that an application wrote before such an offset may be missing.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
-	// True to record that the applications of promoted topics went back to the source. The request then
-	// promotes no topic, and a forced promotion clears the mark. It needs cluster version 10.
+	// True to record that the applications of promoted topics went back to the source. The request
+	// then promotes no topic, and a forced promotion clears the mark.
 	Returned      bool `protobuf:"varint,3,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1337,9 +1336,9 @@ type CopyOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. From
-	// cluster version 10, the offset -1 deletes an offset that a copied one could replace, if the
-	// topic follows and the consumer group has no members here.
+	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. The
+	// offset -1 deletes an offset that a copied one could replace, if the topic follows and the
+	// consumer group has no members here.
 	Offsets       []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

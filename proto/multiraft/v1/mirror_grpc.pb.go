@@ -34,9 +34,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MirrorService serves the copier, which is the client that `mrctl mirror run` starts. Before
-// cluster version 9, every call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE). All calls are
-// safe to retry.
+// MirrorService serves the copier, which is the client that `mrctl mirror run` starts. All calls
+// are safe to retry.
 type MirrorServiceClient interface {
 	// ListMirrors returns the mirrored topics and the latest reports of the copiers.
 	ListMirrors(ctx context.Context, in *ListMirrorsRequest, opts ...grpc.CallOption) (*ListMirrorsResponse, error)
@@ -141,9 +140,8 @@ func (c *mirrorServiceClient) ReportMirrors(ctx context.Context, in *ReportMirro
 // All implementations must embed UnimplementedMirrorServiceServer
 // for forward compatibility.
 //
-// MirrorService serves the copier, which is the client that `mrctl mirror run` starts. Before
-// cluster version 9, every call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE). All calls are
-// safe to retry.
+// MirrorService serves the copier, which is the client that `mrctl mirror run` starts. All calls
+// are safe to retry.
 type MirrorServiceServer interface {
 	// ListMirrors returns the mirrored topics and the latest reports of the copiers.
 	ListMirrors(context.Context, *ListMirrorsRequest) (*ListMirrorsResponse, error)

@@ -939,7 +939,7 @@ type ListQueuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Queues, sorted by name.
 	Queues []*Queue `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
-	// True if queues obey the record header multiraft.delay, which requires cluster version 10.
+	// Always true: queues obey the record header multiraft.delay.
 	SupportsDelays bool `protobuf:"varint,2,opt,name=supports_delays,json=supportsDelays,proto3" json:"supports_delays,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1996,8 +1996,8 @@ type ReceiveRequest struct {
 	WaitMs uint32 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Limits the call to the partitions that the responding node leads. Nodes use it among themselves.
 	LocalOnly bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
-	// Sets ReceiveResponse.available instead of locking records, so the call is safe to cancel. Without
-	// local_only it requires wait_ms, and nodes of earlier releases reject it.
+	// Sets ReceiveResponse.available instead of locking records, so the call is safe to cancel.
+	// Without local_only it requires wait_ms.
 	Peek bool `protobuf:"varint,5,opt,name=peek,proto3" json:"peek,omitempty"`
 	// Delivers retries only after all new records. Set it while the caller's jobs keep failing, so that
 	// a broken worker does not use up the attempts of any one record.
@@ -2253,7 +2253,7 @@ type AcknowledgeRequest struct {
 	// The result.
 	Action AcknowledgeAction `protobuf:"varint,3,opt,name=action,proto3,enum=multiraft.v1.AcknowledgeAction" json:"action,omitempty"`
 	// With RELEASE or RETURN, the time until the next delivery in milliseconds, at most 365 days. It
-	// replaces the backoff, and requires cluster version 10.
+	// replaces the backoff.
 	DelayMs *int64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
 	// Why the attempt failed. If the record is dead afterwards, the first 256 bytes are kept.
 	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`

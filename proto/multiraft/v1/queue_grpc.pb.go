@@ -41,8 +41,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // QueueService manages queues and delivers their records. A queue is a Kafka share group, so the
-// field that names it is called group. Before cluster version 9, every call fails with
-// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+// field that names it is called group.
 type QueueServiceClient interface {
 	// CreateQueue creates a queue. It succeeds if the queue exists with the same topics and settings.
 	CreateQueue(ctx context.Context, in *CreateQueueRequest, opts ...grpc.CallOption) (*CreateQueueResponse, error)
@@ -219,8 +218,7 @@ func (c *queueServiceClient) Acknowledge(ctx context.Context, in *AcknowledgeReq
 // for forward compatibility.
 //
 // QueueService manages queues and delivers their records. A queue is a Kafka share group, so the
-// field that names it is called group. Before cluster version 9, every call fails with
-// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+// field that names it is called group.
 type QueueServiceServer interface {
 	// CreateQueue creates a queue. It succeeds if the queue exists with the same topics and settings.
 	CreateQueue(context.Context, *CreateQueueRequest) (*CreateQueueResponse, error)

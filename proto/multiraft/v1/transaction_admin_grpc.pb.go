@@ -32,7 +32,7 @@ const (
 //
 // TransactionAdminService inspects and aborts transactions, including those of Kafka clients. Every
 // node serves it on its client address and forwards each request to the coordinator. Errors have
-// the same format as in LogService. All calls require cluster version 8.
+// the same format as in LogService.
 type TransactionAdminServiceClient interface {
 	// ListTransactions lists transactional IDs. If any coordinator does not respond, the call fails
 	// instead of returning a partial list.
@@ -90,7 +90,7 @@ func (c *transactionAdminServiceClient) AbortTransaction(ctx context.Context, in
 //
 // TransactionAdminService inspects and aborts transactions, including those of Kafka clients. Every
 // node serves it on its client address and forwards each request to the coordinator. Errors have
-// the same format as in LogService. All calls require cluster version 8.
+// the same format as in LogService.
 type TransactionAdminServiceServer interface {
 	// ListTransactions lists transactional IDs. If any coordinator does not respond, the call fails
 	// instead of returning a partial list.

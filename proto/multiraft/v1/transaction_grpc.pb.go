@@ -34,8 +34,8 @@ const (
 // protocol (KIP-890): the first write opens a transaction, and each transaction has its own epoch.
 // Records are written with LogService; see AppendItem.transactional_id.
 //
-// Every node serves it on its client address and forwards each request to the coordinator. It
-// requires cluster version 8. Errors have the same format as in LogService.
+// Every node serves it on its client address and forwards each request to the coordinator. Errors
+// have the same format as in LogService.
 type TransactionServiceClient interface {
 	// InitTransactions registers a producer with a transactional ID. The call fences the previous
 	// producer with that ID and aborts that producer's open transaction. The call returns when all
@@ -96,8 +96,8 @@ func (c *transactionServiceClient) EndTransaction(ctx context.Context, in *EndTr
 // protocol (KIP-890): the first write opens a transaction, and each transaction has its own epoch.
 // Records are written with LogService; see AppendItem.transactional_id.
 //
-// Every node serves it on its client address and forwards each request to the coordinator. It
-// requires cluster version 8. Errors have the same format as in LogService.
+// Every node serves it on its client address and forwards each request to the coordinator. Errors
+// have the same format as in LogService.
 type TransactionServiceServer interface {
 	// InitTransactions registers a producer with a transactional ID. The call fences the previous
 	// producer with that ID and aborts that producer's open transaction. The call returns when all

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -32,7 +33,8 @@ func DrainProgress(b request.Backend, n raftcore.NodeID,
 
 	resp.Done = resp.ReplicasLeft == 0 && resp.LeadersLeft == 0 && !resp.Votes
 	for _, f := range b.Findings() {
-		if f.Node == n && !resp.Done {
+		blocksDrain := f.Kind == healthkind.ReplicasUnmovable || f.Kind == healthkind.ReplicasLackSpace
+		if blocksDrain && f.Node == n && !resp.Done {
 			resp.Stuck = f.What + ": " + f.Why
 			resp.Try = f.Try
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -182,7 +183,7 @@ func (s *PlacementAdmin) awaitMoveApplied(ctx context.Context, g raftcore.GroupI
 // findSlowCopy returns the finding that a copy in g cannot end. Its bytes do not count as progress.
 func findSlowCopy(findings []actors.Finding, g raftcore.GroupID) (actors.Finding, bool) {
 	for _, f := range findings {
-		if f.SlowCopy == g {
+		if f.Kind == healthkind.CopyTooSlow && f.Group == g {
 			return f, true
 		}
 	}

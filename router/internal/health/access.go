@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -23,7 +24,8 @@ func (c *ClusterView) missingNodeCertProblems() []*multiraftv1.HealthReason {
 			continue
 		}
 
-		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
+		nodes.Add(ofNode(healthkind.NodeUnproven, id),
+			fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
 			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. "+
 				"Because authorization is enabled, the other nodes reject requests that this node forwards",
 			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your "+
@@ -44,7 +46,8 @@ func (c *ClusterView) superUserNotes() []*multiraftv1.HealthReason {
 		case first == nil:
 			first = s
 		case !bytes.Equal(s.GetSuperUsersHash(), first.GetSuperUsersHash()):
-			nodes.Add(fmt.Sprintf("nodes %d and %d have different super users", first.GetNodeId(), s.GetNodeId()),
+			nodes.Add(ofNode(healthkind.SuperUsersDiffer, s.GetNodeId()),
+				fmt.Sprintf("nodes %d and %d have different super users", first.GetNodeId(), s.GetNodeId()),
 				"their --admins differ, so one can deny a request or hide a topic that the other allows",
 				"restart the nodes one at a time with the same --admins")
 		}
@@ -58,7 +61,8 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 	var nodes FindingList
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); c.statusByNode[id].GetTakesPlaintext() {
-			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
+			nodes.Add(ofNode(healthkind.PlaintextAccepted, id),
+				fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
 				"the node was started with --tls-optional or --kafka-tls NAME=optional, so TLS is not enforced",
 				"once all nodes have certificates and all clients use TLS, restart the node without that setting")
 		}
@@ -85,7 +89,8 @@ func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 			list = &denies
 		}
 
-		list.Add(fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
+		list.Add(OfKind(healthkind.ACLNeverMatches),
+			fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
 			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+
 				removeACLCommand(r))
 	}
@@ -122,6 +127,7 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 	for _, r := range a.Rules().Of(acl.AnyPrincipal) {
 		if !r.Deny && metadata.ReasonACLNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
 			return []*multiraftv1.HealthReason{{
+				Kind: healthkind.ACLAdmitsAnonymous,
 				What: "an ACL for User:* also admits anonymous clients",
 				Why: fmt.Sprintf("the ACL %q applies to clients without credentials too, "+
 					"so a user who is denied can get access by leaving out the password", r),

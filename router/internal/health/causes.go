@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -87,6 +88,11 @@ func (c *cause) mergedFinding() *multiraftv1.HealthReason {
 		names += fmt.Sprintf(" and %d more", count-namedGroupsMax)
 	}
 
+	merged.GroupId = 0
+	if slices.ContainsFunc(c.findings, func(f *multiraftv1.HealthReason) bool { return f.NodeId != merged.NodeId }) {
+		merged.NodeId = 0
+	}
+
 	merged.What = fmt.Sprintf("%d Raft groups %s", count, c.predicate)
 	merged.Why = fmt.Sprintf("this affects %s. In the first of them, %s", names, merged.GetWhy())
 
@@ -124,22 +130,20 @@ func (c *ClusterView) addAffectedGroups(f *multiraftv1.HealthReason, n raftcore.
 // controllerFindingsMax is the number of findings after which a controller reports no more.
 const controllerFindingsMax = 50
 
-// mergeLagFindings merges the controller's findings about lagging replicas by node. The controller
-// may run an earlier build, so only the text identifies these findings.
+// mergeLagFindings merges the controller's findings about lagging replicas by node. A controller of
+// release 0.6.0 reports no kinds, so its findings stay separate.
 func (c *ClusterView) mergeLagFindings(findings []*multiraftv1.HealthReason) (others []*multiraftv1.HealthReason) {
 	lagging := c.newGroupFindingList()
 
 	for _, f := range findings {
-		var id raftcore.GroupID
-		var n raftcore.NodeID
-		_, err := fmt.Sscanf(f.GetWhat(), "the replica of Raft group %d on node %d lags behind the leader", &id, &n)
-		i := slices.IndexFunc(c.raftGroups, func(g raftGroupState) bool { return g.id == id })
-		if err != nil || i < 0 {
+		i := slices.IndexFunc(c.raftGroups, func(g raftGroupState) bool { return uint64(g.id) == f.GetGroupId() })
+		if f.GetKind() != healthkind.ReplicaLagging || i < 0 {
 			others = append(others, f)
 			continue
 		}
 
-		lagging.about(&c.raftGroups[i], fmt.Sprintf("have a replica on node %d that lags behind the leader", n)).add(f)
+		predicate := fmt.Sprintf("have a replica on node %d that lags behind the leader", f.GetNodeId())
+		lagging.about(&c.raftGroups[i], predicate).add(f)
 	}
 
 	merged := lagging.findingsWithOverflowSummary()

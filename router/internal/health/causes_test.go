@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -31,10 +32,17 @@ func TestProblemsAreMergedByCause(t *testing.T) {
 	add(7, 1, 1, 2, 4)
 	for _, id := range []int{33, 34} {
 		c.statusByNode[1].Findings = append(c.statusByNode[1].Findings, &multiraftv1.HealthReason{
-			What: fmt.Sprintf("the replica of Raft group %d on node 2 lags behind the leader", id),
-			Try:  fmt.Sprint("describe ", id),
+			Kind:    healthkind.ReplicaLagging,
+			NodeId:  2,
+			GroupId: uint64(id),
+			What:    "any text",
+			Try:     fmt.Sprint("describe ", id),
 		})
 	}
+
+	// A controller of release 0.6.0 sends only the text.
+	const withoutKind = "the replica of Raft group 35 on node 2 lags behind the leader"
+	c.statusByNode[1].Findings = append(c.statusByNode[1].Findings, &multiraftv1.HealthReason{What: withoutKind})
 
 	problems := c.ByCause().availabilityProblems()
 	var got []string
@@ -47,16 +55,28 @@ func TestProblemsAreMergedByCause(t *testing.T) {
 		"node 5 is not alive (31)",
 		"30 Raft groups have no leader (30)",
 		"group 32 has no leader (1)",
+		withoutKind + " (0)",
 		"2 Raft groups have a replica on node 2 that lags behind the leader (2)",
 	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("merged problems = %q, want %q", got, want)
 	}
 
+	for i, want := range map[int]Subject{
+		0: {kind: healthkind.NodeDown, node: 4},
+		2: {kind: healthkind.NoLeader},
+		3: {kind: healthkind.NoLeader, group: 32},
+		5: {kind: healthkind.ReplicaLagging, node: 2},
+	} {
+		if p := problems[i]; (Subject{p.GetKind(), p.GetNodeId(), p.GetGroupId()}) != want {
+			t.Errorf("problem %d = %v, want the fields %+v", i, p, want)
+		}
+	}
+
 	if why := problems[2].GetWhy(); !strings.Contains(why, "group 2, group 3, group 4 and 27 more") {
 		t.Errorf("evidence of a merged problem = %q, want it to name three Raft groups and count the rest", why)
 	}
-	if try := problems[4].GetTry(); !strings.HasPrefix(try, "describe 33. This advice is for the first") {
+	if try := problems[5].GetTry(); !strings.HasPrefix(try, "describe 33. This advice is for the first") {
 		t.Errorf("advice that differs by Raft group = %q, want the first, marked as such", try)
 	}
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -20,7 +21,8 @@ func uncompactedTopicNotes(topics []*metav1.Topic) []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, t := range topics {
 		if metadata.CleanupPolicyOf(t.GetConfig()).Compact && !t.GetConfig().GetCompacting() {
-			notes.Add(fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()),
+			notes.Add(OfKind(healthkind.CompactionOff),
+				fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()),
 				why,
 				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
 		}

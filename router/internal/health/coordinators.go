@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
 )
@@ -30,16 +32,19 @@ func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 		topics[i].GetName(), metadata.HighestReplicaCount(topics[i]))
 
 	if replicas := c.meta.CoordinatorReplicationFactor(); replicas < five {
-		notes.Add(fmt.Sprintf("the coordinators are limited to %d replicas", replicas),
+		notes.Add(OfKind(healthkind.FewCoordinatorReplicas),
+			fmt.Sprintf("the coordinators are limited to %d replicas", replicas),
 			consequence+"consumer groups and transactions may not", c.coordinatorLimitAdvice())
 	} else if group := &c.raftGroups[0]; group.leader != 0 && len(group.voters) < five {
-		notes.Add(fmt.Sprintf("the metadata Raft group has only %d of %d voters", len(group.voters), five),
+		notes.Add(ofGroup(healthkind.FewMetadataVoters, raftcore.MetadataGroup),
+			fmt.Sprintf("the metadata Raft group has only %d of %d voters", len(group.voters), five),
 			consequence+"the cluster metadata may not",
 			"start the nodes that are down, and wait while the controller adds voters")
 	}
 
 	if schemas, ok := c.meta.TopicByName(registry.Topic); ok && metadata.HighestReplicaCount(schemas) < five {
-		notes.Add(fmt.Sprintf("the schema registry's topic has a replication factor of only %d", schemas.GetReplicas()),
+		notes.Add(OfKind(healthkind.FewRegistryReplicas),
+			fmt.Sprintf("the schema registry's topic has a replication factor of only %d", schemas.GetReplicas()),
 			consequence+"the schema registry may not",
 			quote.Command("mrctl topic alter %s --replicas %s", registry.Topic, five))
 	}

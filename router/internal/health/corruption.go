@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -18,8 +19,9 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 		g := &c.raftGroups[i]
 		n, replaced := g.placement.Replaces()
 		if replaced {
-			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
-				g.displayName, n, g.placement.Open.Damage),
+			corrupt.Add(ofReplica(healthkind.ReplicaCorrupt, g.id, n),
+				fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
+					g.displayName, n, g.placement.Open.Damage),
 				"some of the replica's stored data cannot be read",
 				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
@@ -31,8 +33,9 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 					why = "some of the replica's stored data is corrupt; " +
 						"the replica keeps running and serves its intact data"
 				}
-				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
-					g.displayName, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
+				corrupt.Add(ofReplica(healthkind.ReplicaCorrupt, g.id, on),
+					fmt.Sprintf("the replica of %s on node %d is corrupt: %s",
+						g.displayName, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -28,14 +29,16 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 			}
 
 			usage := c.diskUsageOf(raftcore.NodeID(n.GetNodeId()))
-			full.Add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why+". "+usage.cause(),
+			full.Add(ofNode(healthkind.DiskNearlyFull, n.GetNodeId()),
+				fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why+". "+usage.cause(),
 				"enlarge the disk, delete files outside the data directory and any before-recovery-* copy inside it, "+
 					"or run mrctl topic delete NAME --now. "+usage.remedy())
 		}
 
 		i := slices.IndexFunc(resp.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
 		if i >= 0 {
-			stalled.Add(fmt.Sprintf("the disk of node %d has stalled", n.GetNodeId()),
+			stalled.Add(ofNode(healthkind.DiskStalled, n.GetNodeId()),
+				fmt.Sprintf("the disk of node %d has stalled", n.GetNodeId()),
 				fmt.Sprintf("an fsync for Raft group %d is taking longer than the election timeout, "+
 					"so the node is transferring leadership to other nodes", resp.GetReplicas()[i].GetGroupId()),
 				fmt.Sprintf("check the disk of node %d (iostat -x, dmesg). If the disk does not recover, "+

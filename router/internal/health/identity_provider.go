@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -18,7 +19,8 @@ func (c *ClusterView) identityProviderNotes() []*multiraftv1.HealthReason {
 		s := c.statusByNode[raftcore.NodeID(n.GetNodeId())]
 		provider := s.GetIdentityProvider()
 		if provider.GetError() != "" {
-			nodes.Add(fmt.Sprintf("node %d cannot use the identity provider", n.GetNodeId()),
+			nodes.Add(ofNode(healthkind.IdentityProviderUnavailable, n.GetNodeId()),
+				fmt.Sprintf("node %d cannot use the identity provider", n.GetNodeId()),
 				quote.Printable(provider.GetError()),
 				"check the provider, --oauth-keys and --oauth-issuer; passwords and existing sessions keep working")
 		}
@@ -28,8 +30,9 @@ func (c *ClusterView) identityProviderNotes() []*multiraftv1.HealthReason {
 		case first == nil:
 			first = s
 		case !bytes.Equal(provider.GetSettingsHash(), first.GetIdentityProvider().GetSettingsHash()):
-			nodes.Add(fmt.Sprintf("nodes %d and %d have different single sign-on settings", first.GetNodeId(),
-				n.GetNodeId()),
+			nodes.Add(ofNode(healthkind.SingleSignOnDiffers, n.GetNodeId()),
+				fmt.Sprintf("nodes %d and %d have different single sign-on settings", first.GetNodeId(),
+					n.GetNodeId()),
 				"one can reject a token or a console session that the other accepts, or find other groups in it",
 				"restart the nodes one at a time with the same --oauth-* and --oidc-* settings, client secret and "+
 					"--console-url")

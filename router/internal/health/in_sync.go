@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/insync"
@@ -39,6 +40,7 @@ func (c *ClusterView) voterSnapshotProblems() []*multiraftv1.HealthReason {
 	for _, g := range c.raftGroups {
 		for _, n := range g.votersNeedingSnapshot {
 			found.about(&g, fmt.Sprintf("have a replica on node %d that needs a snapshot", n)).Add(
+				ofReplica(healthkind.ReplicaNeedsSnapshot, g.id, n),
 				fmt.Sprintf("the replica of %s on node %d needs a snapshot", g.displayName, n),
 				"the leader has discarded log entries that the replica lacks. "+
 					"The replica cannot acknowledge writes until it has received a snapshot",

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -39,10 +40,12 @@ func (c *ClusterView) invalidRecordNotes() []*multiraftv1.HealthReason {
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		producers := byTopic[topic]
 		if producers[0].GetWereStored() {
-			notes.Add(fmt.Sprintf("topic %s stores records that schema validation would reject", topic),
+			notes.Add(OfKind(healthkind.InvalidRecordsStored),
+				fmt.Sprintf("topic %s stores records that schema validation would reject", topic),
 				describeProducers(producers), "fix these producers before you set schema.validation.mode=reject")
 		} else {
-			notes.Add(fmt.Sprintf("topic %s rejects records that fail schema validation", topic),
+			notes.Add(OfKind(healthkind.InvalidRecordsRejected),
+				fmt.Sprintf("topic %s rejects records that fail schema validation", topic),
 				describeProducers(producers), "fix these producers, or accept their records with "+
 					quote.Command("mrctl topic alter %s --config schema.validation.mode=report", topic))
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -36,7 +37,8 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 			"have %.200s). If you are adding, renaming or removing a listener, continue with the next node "+
 			"(docs/kafka.md#listeners)", strings.Join(missing.Addrs(c.nodes), ", "))
 		if len(n.GetKafkaAddrs()) == 0 {
-			list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),
+			list.Add(ofNode(healthkind.KafkaAddressMissing, n.GetNodeId()),
+				fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),
 				explainUnreachableLeaders("Kafka clients", led), try)
 			continue
 		}
@@ -45,7 +47,8 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 		if addr := missing.ClientAddrOn(n); addr != "" {
 			clients += ", unless they can use " + addr + " instead,"
 		}
-		list.Add(fmt.Sprintf("node %d lacks Kafka listener %s", n.GetNodeId(), missing),
+		list.Add(ofNode(healthkind.KafkaListenerMissing, n.GetNodeId()),
+			fmt.Sprintf("node %d lacks Kafka listener %s", n.GetNodeId(), missing),
 			explainUnreachableLeaders(clients, led), try)
 	}
 
@@ -60,7 +63,8 @@ func (c *ClusterView) kafkaAuthNotes() []*multiraftv1.HealthReason {
 		strict := slices.IndexFunc(c.nodes, l.RequiresAuthOn)
 		for _, n := range c.nodes {
 			if strict >= 0 && l.AddrOn(n) != "" && !l.RequiresAuthOn(n) {
-				notes.Add(fmt.Sprintf("Kafka listener %s requires no authentication on node %d", l, n.GetNodeId()),
+				notes.Add(ofNode(healthkind.KafkaListenerUnauthenticated, n.GetNodeId()),
+					fmt.Sprintf("Kafka listener %s requires no authentication on node %d", l, n.GetNodeId()),
 					fmt.Sprintf("the listener requires a login or a client certificate on node %d, "+
 						"but may admit anonymous clients on this node", c.nodes[strict].GetNodeId()),
 					"restart the node with the --kafka-tls* and --kafka-sasl settings of the other nodes")
@@ -87,7 +91,8 @@ func (c *ClusterView) closedKafkaListenerProblems() []*multiraftv1.HealthReason 
 	var closed FindingList
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
-			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
+			closed.Add(ofNode(healthkind.KafkaListenerClosed, n.GetNodeId()),
+				fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
 				"the other nodes have not learned this node's Kafka address yet, because the node has just started",
 				"wait a moment. If the problem persists, check the node's log")
 		}
@@ -113,7 +118,8 @@ func (c *ClusterView) leaderReplicaCount(n *metav1.Node) (count int) {
 func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.HealthReason {
 	var notes FindingList
 	if blocks.Overflowed {
-		notes.Add("auto-creation of all topics is blocked",
+		notes.Add(OfKind(healthkind.AllAutoCreationBlocked),
+			"auto-creation of all topics is blocked",
 			fmt.Sprintf("Kafka clients tried to create more than %d topics with rejected settings, "+
 				"and the cluster cannot list that many blocked names", metadata.AutoCreateBlocksMax),
 			"create the topics that you need with supported settings, then run mrctl topic unblock --all")
@@ -128,7 +134,8 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 			advice = "if the topic is not to be copied again, run " +
 				quote.Command("mrctl topic unblock %s", b.GetName())
 		}
-		notes.Add(fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()), why, advice)
+		notes.Add(OfKind(healthkind.AutoCreationBlocked),
+			fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()), why, advice)
 	}
 
 	return notes.findingsWithOverflowSummary()

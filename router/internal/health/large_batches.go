@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -31,7 +32,8 @@ func largeBatchNotes(meta *metadata.State, isDevelopment bool) []*multiraftv1.He
 				process, nodeCount = "multiraftd dev", len(meta.Nodes())
 			}
 
-			notes.Add(fmt.Sprintf("node %d has too little memory for the batches of topic %s", n.GetNodeId(), topic),
+			notes.Add(ofNode(healthkind.MemoryTooLowForBatches, n.GetNodeId()),
+				fmt.Sprintf("node %d has too little memory for the batches of topic %s", n.GetNodeId(), topic),
 				fmt.Sprintf("the topic's %s is %d, but batches of more than %d bytes are rejected on all nodes",
 					topicsetting.MaxMessageBytes, wantedBytes, limit),
 				fmt.Sprintf("restart %s with --memory %s or more, or lower the topic's %s",

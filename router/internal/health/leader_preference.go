@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -27,13 +28,15 @@ func (c *ClusterView) leaderPreferenceNotes() []*multiraftv1.HealthReason {
 	for _, text := range slices.Sorted(maps.Keys(violations)) {
 		v, preference := violations[text], quote.Printable(text)
 		if len(v.unknownRacks) > 0 {
-			notes.Add(fmt.Sprintf("the leader preference %s names racks that have no node", preference),
+			notes.Add(OfKind(healthkind.PreferredRackEmpty),
+				fmt.Sprintf("the leader preference %s names racks that have no node", preference),
 				fmt.Sprintf("no node is in %q; the racks are %q. The preference applies to topic %s, for example",
 					v.unknownRacks, layout.Racks(), v.exampleTopic),
 				"correct leaders.preference with mrctl topic alter or mrctl cluster defaults, or add nodes there")
 		}
 		if v.leadersOutsideRack > 0 {
 			notes.Add(
+				OfKind(healthkind.LeadersOutsidePreferredRack),
 				fmt.Sprintf("%d leaders are outside their preferred rack (%s)", v.leadersOutsideRack, preference),
 				fmt.Sprintf("the leaders have not moved yet, or the nodes there are down, demoted, draining, "+
 					"lagging, low on disk space or without a replica. The preference applies to topic %s, for example",

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -26,7 +27,8 @@ func (c *ClusterView) limitNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, u := range capacity.Fullest(all) {
 		if u.IsNearlyReached() {
-			notes.Add(fmt.Sprintf("the limit on %s is %d percent used", u.Limit.Subject, u.Percent()),
+			notes.Add(OfKind(healthkind.LimitNearlyReached),
+				fmt.Sprintf("the limit on %s is %d percent used", u.Limit.Subject, u.Percent()),
 				describeUsage(u), c.smallestNodeAdvice(u.Limit)+u.Limit.Remedy)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -90,7 +91,8 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 			}
 		}
 
-		problems.Add(fmt.Sprintf("node %d is slow", n),
+		problems.Add(ofNode(healthkind.NodeSlow, n),
+			fmt.Sprintf("node %d is slow", n),
 			strings.Join(symptoms, ", ")+". The node is demoted, so other nodes take over its leaderships",
 			fmt.Sprintf("check the bandwidth and packet loss at %s, and the load of that machine", c.peerAddr(n)))
 	}
@@ -102,16 +104,19 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 		switch {
 		case (l.isSlow() || len(l.relays) > 0) && slices.ContainsFunc(slowNodes, l.hasEnd):
 		case l.isSlow():
-			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is slow", l.a, l.b),
+			problems.Add(OfKind(healthkind.LinkSlow),
+				fmt.Sprintf("the network link between nodes %d and %d is slow", l.a, l.b),
 				"the link "+l.describeSlowness(),
 				try+". If both machines are overloaded, reduce the load")
 		case len(l.relays) > 0:
-			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
+			problems.Add(OfKind(healthkind.LinkDown),
+				fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 				fmt.Sprintf("both nodes are running, but the link blocks a port, drops packets or is too slow. "+
 					"Their traffic goes through node %d", l.relays[0]),
 				try+". Their client addresses must be reachable too. After a repair, this can take 8 minutes to clear")
 		default:
-			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
+			problems.Add(OfKind(healthkind.LinkDown),
+				fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 				fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", l.notReceiving),
 				try+". A Raft group stays available as long as a majority of its replicas can reach each other")
 		}
@@ -141,7 +146,8 @@ func (c *ClusterView) demotionNotes() []*multiraftv1.HealthReason {
 		if record, _ := c.meta.Node(n); record.GetDemotion() == metav1.Demotion_DEMOTION_SLOW {
 			why = "the node was slow, and leads again once it has been fast for 5 to 60 minutes"
 		}
-		notes.Add(fmt.Sprintf("node %d is demoted", n), why,
+		notes.Add(ofNode(healthkind.NodeDemoted, n),
+			fmt.Sprintf("node %d is demoted", n), why,
 			fmt.Sprintf("to let it lead now: mrctl node demote %d --cancel", n))
 	}
 	return notes.findingsWithOverflowSummary()
@@ -158,6 +164,7 @@ func (s shutdownCheck) lastRelayProblems() []*multiraftv1.HealthReason {
 		if slices.ContainsFunc(l.relays, s.stopsNode) && !slices.ContainsFunc(s.nodesToStop, l.hasEnd) &&
 			!hasOtherRelay {
 			problems.Add(
+				OfKind(healthkind.StopBreaksLink),
 				fmt.Sprintf("nodes %d and %d cannot reach each other without %s %s", l.a, l.b, s.targetKind,
 					s.targetName),
 				"their direct link is down, and no other node could relay their traffic",

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // FindingsPerKindMax limits how many findings of one kind, such as full disks, a health report
@@ -18,8 +20,28 @@ type FindingList struct {
 	omittedCount int
 }
 
-func (l *FindingList) Add(what, why, advice string) {
-	l.add(&multiraftv1.HealthReason{What: what, Why: why, Try: advice})
+// Subject identifies a finding for programs: its kind, and the node and Raft group if they apply.
+type Subject struct {
+	kind        string
+	node, group uint64
+}
+
+// OfKind returns the subject of a finding that is not about one node or one Raft group.
+func OfKind(kind string) Subject { return Subject{kind: kind} }
+
+func ofNode[N ~uint64](kind string, node N) Subject { return Subject{kind: kind, node: uint64(node)} }
+
+func ofGroup[G ~uint64](kind string, group G) Subject {
+	return Subject{kind: kind, group: uint64(group)}
+}
+
+func ofReplica[N ~uint64](kind string, group raftcore.GroupID, node N) Subject {
+	return Subject{kind: kind, node: uint64(node), group: uint64(group)}
+}
+
+// Add adds a finding, or only counts it if the list is full.
+func (l *FindingList) Add(s Subject, what, why, advice string) {
+	l.add(&multiraftv1.HealthReason{Kind: s.kind, NodeId: s.node, GroupId: s.group, What: what, Why: why, Try: advice})
 }
 
 func (l *FindingList) add(f *multiraftv1.HealthReason) {
@@ -47,6 +69,7 @@ func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason 
 
 	last := l.findings[len(l.findings)-1]
 	return append(l.findings, &multiraftv1.HealthReason{
+		Kind: healthkind.Omitted,
 		What: fmt.Sprintf("%d more like this", l.omittedCount),
 		Why:  last.GetWhy(),
 		Try:  last.GetTry(),

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -40,7 +41,8 @@ func futureLogTimeNotes(topics []*metav1.Topic, groups []raftGroupState, nowMill
 		why := fmt.Sprintf("a clock was ahead when %d of %d partitions were written, and log time never decreases. "+
 			"New records do not age until %s, which stops the following for them: %s",
 			partitionCounts[name], len(t.GetPartitions()), until, strings.Join(effects, ", "))
-		notes.Add(fmt.Sprintf("the log time of topic %s is ahead of the clock", name), why, strings.Join(advice, ". "))
+		notes.Add(OfKind(healthkind.LogTimeAhead),
+			fmt.Sprintf("the log time of topic %s is ahead of the clock", name), why, strings.Join(advice, ". "))
 	}
 
 	return notes.findingsWithOverflowSummary()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -28,7 +29,8 @@ func (c *ClusterView) failedLoginNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, f := range failures {
 		user, host := quote.Printable(cmp.Or(f.GetUser(), "(none)")), f.GetHost()
-		notes.Add(fmt.Sprintf("logins of user %s from %s keep failing", user, host),
+		notes.Add(OfKind(healthkind.LoginsFailing),
+			fmt.Sprintf("logins of user %s from %s keep failing", user, host),
 			fmt.Sprintf("%s (%d failed logins)", quote.Printable(f.GetCause()), counts[source{f.GetUser(), host}]),
 			"correct the credentials of the application on that host, or stop it")
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -30,13 +31,13 @@ func MirrorFindings(
 
 			switch {
 			case r.Fault != nil && (r.Severity == safety.Failure || isRecentLoss):
-				faults.add(r.Reason())
+				faults.add(riskFinding(healthkind.MirrorFault, r))
 			case r.Fault != nil:
-				gaps.add(r.Reason())
+				gaps.add(riskFinding(healthkind.MirrorGap, r))
 			case r.Severity == safety.Failure:
-				reported.addDistinct([]*multiraftv1.HealthReason{r.Reason()})
+				reported.addDistinct([]*multiraftv1.HealthReason{riskFinding(healthkind.MirrorFailing, r)})
 			case r.Severity == safety.Blocker:
-				blockers.addDistinct([]*multiraftv1.HealthReason{r.Reason()})
+				blockers.addDistinct([]*multiraftv1.HealthReason{riskFinding(healthkind.MirrorPromotionBlocked, r)})
 			}
 		}
 	}
@@ -47,16 +48,19 @@ func MirrorFindings(
 
 	for _, g := range status.GetGroups() {
 		if g.GetError() != "" {
-			reported.Add(fmt.Sprintf("the offsets of consumer group %s are not being copied", quote.Word(g.GetGroup())),
+			reported.Add(OfKind(healthkind.MirrorOffsetsNotCopied),
+				fmt.Sprintf("the offsets of consumer group %s are not being copied", quote.Word(g.GetGroup())),
 				g.GetError(), safety.FixOrExcludeGroup.For(g.GetGroup()))
 		}
 		if wait := time.Duration(g.GetWaitingMs()) * time.Millisecond; wait > groupWaitMax {
-			waiting.Add(fmt.Sprintf("consumer group %s is waiting for its offsets", quote.Word(g.GetGroup())),
+			waiting.Add(OfKind(healthkind.MirrorOffsetsWaiting),
+				fmt.Sprintf("consumer group %s is waiting for its offsets", quote.Word(g.GetGroup())),
 				fmt.Sprintf("%s; it has waited for %v", g.GetWaitingReason(), wait.Truncate(time.Second)),
 				"do not move the consumer group yet; mrctl mirror status shows the state of the topic")
 		}
 		if g.GetState() == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_ON_BOTH_SIDES {
-			onBothSides.Add(fmt.Sprintf("consumer group %s is in use in both clusters", quote.Word(g.GetGroup())),
+			onBothSides.Add(OfKind(healthkind.MirrorGroupInBothClusters),
+				fmt.Sprintf("consumer group %s is in use in both clusters", quote.Word(g.GetGroup())),
 				"the group has members at the source, and members or its own offsets here, "+
 					"so records can be processed twice",
 				"stop the consumers in one of the clusters. If the group has not really moved: "+
@@ -69,4 +73,10 @@ func MirrorFindings(
 	notes = slices.Concat(blockers.findingsWithOverflowSummary(), gaps.findingsWithOverflowSummary(),
 		waiting.findingsWithOverflowSummary(), onBothSides.findingsWithOverflowSummary())
 	return problems, notes
+}
+
+func riskFinding(kind string, r safety.Risk) *multiraftv1.HealthReason {
+	finding := r.Reason()
+	finding.Kind = kind
+	return finding
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -79,7 +80,9 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 		}
 	}
 
-	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
+	// The Go client of release 0.6.0 recognizes this finding by its summary, so keep the wording.
+	alone.Add(ofNode(healthkind.NodeInMinority, c.localNode),
+		fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
 		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. "+
 			"This node also produced the health report, so the report may be wrong about the other nodes",
 			c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
@@ -118,7 +121,9 @@ func (c *ClusterView) unresponsiveNodeProblem(n *metav1.Node) *multiraftv1.Healt
 
 	if by := c.nodeInContactWith(id); by != 0 {
 		return &multiraftv1.HealthReason{
-			What: fmt.Sprintf("node %d does not respond on its client address", id),
+			Kind:   healthkind.NodeUnresponsive,
+			NodeId: uint64(id),
+			What:   fmt.Sprintf("node %d does not respond on its client address", id),
 			Why: fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. "+
 				"However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
 			Try: "the node may be starting or stopping, so wait a moment and check again. " +
@@ -133,7 +138,9 @@ func (c *ClusterView) unresponsiveNodeProblem(n *metav1.Node) *multiraftv1.Healt
 	}
 
 	return &multiraftv1.HealthReason{
-		What: fmt.Sprintf("node %d is not alive", id),
+		Kind:   healthkind.NodeDown,
+		NodeId: uint64(id),
+		What:   fmt.Sprintf("node %d is not alive", id),
 		Why: fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)",
 			id, n.GetClientAddr()),
 		Try: try,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -22,6 +23,8 @@ func OffsetsTopicNote(
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind:   healthkind.OffsetsTopicStale,
+		NodeId: uint64(node),
 		What: fmt.Sprintf("topic %s is out of date: node %d cannot publish committed offsets",
 			metadata.CoordinatorTopicName, node),
 		Why: fmt.Sprintf("publishing to partition %d has failed for %v: %v",

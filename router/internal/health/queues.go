@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -164,6 +165,7 @@ func (c *queueCheck) lostRecords() *multiraftv1.HealthReason {
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind: healthkind.QueueRecordsLost,
 		What: fmt.Sprintf("queue %s has lost records of topic %s", c.name(), c.GetTopic()),
 		Why: fmt.Sprintf("%d unfinished records were deleted and %d dead records were dropped since the last reset",
 			c.GetDeleted(), c.GetDeadDropped()),
@@ -179,6 +181,7 @@ func (c *queueCheck) expiringUnfinishedRecords() *multiraftv1.HealthReason {
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind: healthkind.QueueRecordsExpiring,
 		What: fmt.Sprintf("queue %s will soon lose unfinished records of topic %s", c.name(), c.GetTopic()),
 		Why:  why,
 		Try: "start more workers, or raise the retention with mrctl topic alter. For the backlog, " +
@@ -193,6 +196,7 @@ func (c *queueCheck) expiringDeadRecords() *multiraftv1.HealthReason {
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind: healthkind.QueueDeadRecordsExpiring,
 		What: fmt.Sprintf("queue %s will soon lose dead records of topic %s", c.name(), c.GetTopic()),
 		Why:  why,
 		Try:  c.deadRecordsAdvice(),
@@ -236,6 +240,7 @@ func (c *queueCheck) failingDeadLetters() *multiraftv1.HealthReason {
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind: healthkind.QueueDeadLettersFailing,
 		What: fmt.Sprintf("queue %s cannot write the dead letters of topic %s", c.name(), c.GetTopic()),
 		Why: fmt.Sprintf("%d dead records stay in place until a write succeeds: %s",
 			c.GetDead(), c.GetDeadLetterError()),
@@ -256,6 +261,7 @@ func (c *queueCheck) rangeLimit(near *multiraftv1.HealthReason) *multiraftv1.Hea
 	}
 
 	return &multiraftv1.HealthReason{
+		Kind: healthkind.QueueAtLimit,
 		What: fmt.Sprintf("queue %s delivers no new records of topic %s", c.name(), c.GetTopic()),
 		Why:  near.GetWhy(),
 		Try:  near.GetTry(),
@@ -272,6 +278,7 @@ func (c *queueCheck) unfinishedRangeLimit() *multiraftv1.HealthReason {
 		return nil
 	}
 	return c.rangeLimit(&multiraftv1.HealthReason{
+		Kind: healthkind.QueueNearUnfinishedLimit,
 		What: fmt.Sprintf("queue %s is near its limit for unfinished records of topic %s", c.name(), c.GetTopic()),
 		Try: "find out why the workers fail, or shorten the backoff. If producers delay the records, give them " +
 			"their own topic or more partitions. For the counts, run " + c.describeCommand(),
@@ -283,6 +290,7 @@ func (c *queueCheck) deadRangeLimit() *multiraftv1.HealthReason {
 		return nil
 	}
 	return c.rangeLimit(&multiraftv1.HealthReason{
+		Kind: healthkind.QueueNearDeadLimit,
 		What: fmt.Sprintf("queue %s is near its limit for dead records of topic %s", c.name(), c.GetTopic()),
 		Try:  c.deadRecordsAdvice(),
 	})
@@ -308,7 +316,8 @@ func recreatedTopicNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, g := range meta.ShareGroups() {
 		for _, name := range meta.RecreatedTopics(g, false) {
-			notes.Add(fmt.Sprintf("queue %s does not read the new topic %s", quote.Word(g.GetName()), name),
+			notes.Add(OfKind(healthkind.QueueTopicRecreated),
+				fmt.Sprintf("queue %s does not read the new topic %s", quote.Word(g.GetName()), name),
 				"the queue's topic was deleted, and another topic now has its name",
 				fmt.Sprintf("to read the new topic, run %s. Otherwise run %s",
 					quote.Command("mrctl queue alter %s --add-topic %s", g.GetName(), name),

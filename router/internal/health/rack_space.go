@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -44,6 +45,7 @@ func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReaso
 		}
 
 		notes.Add(
+			OfKind(healthkind.RackRebuildLacksSpace),
 			fmt.Sprintf("the other racks lack the disk space to rebuild the replicas of rack %s",
 				quote.Printable(rack)),
 			fmt.Sprintf("if the rack stays down for longer than --replace-after, about %s (%s in total) would not be "+

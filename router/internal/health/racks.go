@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -48,15 +49,17 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 	var movableList, pinnedList FindingList
 	for _, rack := range slices.Sorted(maps.Keys(movable)) {
 		groups := movable[rack]
-		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d",
-			groups, quote.Printable(rack), groups.movingGroupCount),
+		movableList.Add(OfKind(healthkind.RackFailureStopsGroups),
+			fmt.Sprintf("%s would stop if rack %s fails; being moved: %d",
+				groups, quote.Printable(rack), groups.movingGroupCount),
 			groups.explainLostMajority(), r.rebalancingAdvice())
 	}
 
 	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
 		groups := pinned[rack]
-		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails",
-			groups, quote.Printable(rack)),
+		pinnedList.Add(OfKind(healthkind.RackFailureStopsPinned),
+			fmt.Sprintf("%s with pinned replicas would stop if rack %s fails",
+				groups, quote.Printable(rack)),
 			groups.explainLostMajority()+". An operator chose these nodes, so the replicas are not moved automatically",
 			"move the replicas yourself, or allow automatic moves: "+
 				quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
@@ -146,12 +149,14 @@ func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 			}
 		}
 
-		notes.Add(fmt.Sprintf("nodes %v have no rack", unlabeled),
+		notes.Add(OfKind(healthkind.RackMissing),
+			fmt.Sprintf("nodes %v have no rack", unlabeled),
 			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until "+
 				"every node has one",
 			"restart these nodes one at a time with --rack set")
 	case len(racks) < faultTolerantRacksMin && len(r.view.nodes) >= faultTolerantRacksMin:
-		notes.Add("the nodes are in fewer than three racks",
+		notes.Add(OfKind(healthkind.FewRacks),
+			"the nodes are in fewer than three racks",
 			fmt.Sprintf("the racks are %q. However replicas are placed, each Raft group loses its majority with "+
 				"one of these racks", racks),
 			"to survive the loss of a rack, run nodes in at least three racks")
@@ -159,7 +164,8 @@ func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 		most := max(r.layout.NodeCount(racks[0]), r.layout.NodeCount(racks[1]), r.layout.NodeCount(racks[2]))
 		for _, rack := range racks {
 			if count := r.layout.NodeCount(rack); 2*count <= most {
-				notes.Add(fmt.Sprintf("rack %s has far fewer nodes than another rack", quote.Printable(rack)),
+				notes.Add(OfKind(healthkind.RacksUneven),
+					fmt.Sprintf("rack %s has far fewer nodes than another rack", quote.Printable(rack)),
 					fmt.Sprintf("its node count is %d, and that of the largest rack is %d. "+
 						"Each of three racks holds a replica of every partition with replication factor 3, "+
 						"so each node of this rack carries at least twice the load", count, most),

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -56,7 +57,9 @@ func (c *ClusterView) unfinishedReplacementProblem(old *metav1.Node, r replaceme
 	}
 
 	return &multiraftv1.HealthReason{
-		What: fmt.Sprintf("node %d is not alive, and node %d has replaced it", n, r.successor),
+		Kind:   healthkind.ReplacementUnfinished,
+		NodeId: uint64(n),
+		What:   fmt.Sprintf("node %d is not alive, and node %d has replaced it", n, r.successor),
 		Why: fmt.Sprintf("node %d has taken over the peer address %s, but the replicas of node %d are not all "+
 			"rebuilt yet", r.successor, old.GetPeerAddr(), n),
 		Try: try,
@@ -85,7 +88,8 @@ func (c *ClusterView) finishedReplacementNotes() []*multiraftv1.HealthReason {
 				"which cannot be undeleted without the node's data", r.use.DeletedTopic)
 		}
 
-		notes.Add(fmt.Sprintf("node %d has replaced node %d, which is not removed yet", r.successor, n),
+		notes.Add(ofNode(healthkind.ReplacedNodeNotRemoved, n),
+			fmt.Sprintf("node %d has replaced node %d, which is not removed yet", r.successor, n),
 			fmt.Sprintf("node %d has taken over the peer address %s, and all replicas of node %d are rebuilt",
 				r.successor, node.GetPeerAddr(), n), try)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -23,6 +24,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 		if want := wantedReplicaCount(&g); g.leader != 0 && !g.inJointConsensus && len(g.voters) < want {
 			predicate := fmt.Sprintf("of topic %s have only %d of %d replicas", g.topic, len(g.voters), want)
 			few.about(&g, predicate).Add(
+				ofGroup(healthkind.TooFewReplicas, g.id),
 				fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
 				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v",
 					want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
@@ -90,7 +92,8 @@ func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.He
 		return nil, nil
 	}
 
-	few.Add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
+	few.Add(ofGroup(healthkind.MetadataVotersMissing, raftcore.MetadataGroup),
+		fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
 		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, "+
 			"nodes or partitions", c.metadataVotersAdvice())
 	if len(voters) == 1 && len(c.nodes) > 2 {

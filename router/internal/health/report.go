@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/remedy"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -65,6 +66,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 	if len(c.nodes) == 0 {
 		// No node is registered yet, so the cluster is still bootstrapping. Report only that.
 		return []*multiraftv1.HealthReason{{
+			Kind: healthkind.Bootstrapping,
 			What: "the cluster is still bootstrapping: no node is registered yet",
 			Why: fmt.Sprintf("nodes can register only after the metadata Raft group has elected a leader. "+
 				"The election requires a majority of the bootstrap nodes %v", c.raftGroups[0].assignedNodes),
@@ -79,7 +81,8 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 
 	for _, n := range c.raftGroups[0].assignedNodes {
 		if c.nodeRecord(n) == nil {
-			unregistered.Add(fmt.Sprintf("node %d is not registered", n),
+			unregistered.Add(ofNode(healthkind.NodeUnregistered, n),
+				fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
 				"if the node is starting or was just removed from the cluster, wait a moment for this problem to "+
 					"clear. Otherwise, start the node")
@@ -89,12 +92,14 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 	for _, g := range c.raftGroups {
 		for _, st := range g.failedReplicas {
 			failed.about(&g, fmt.Sprintf("have a failed replica on node %d", st.GetNodeId()), st.GetFailure()).Add(
+				ofReplica(healthkind.ReplicaFailed, g.id, st.GetNodeId()),
 				fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()),
 				st.GetFailure(), c.failedReplicaAdvice(&g, raftcore.NodeID(st.GetNodeId())))
 		}
 
 		if g.quorumLost { // lost quorum explains the Raft group's other problems, so skip them
 			lost.about(&g, "have permanently lost their quorum", sortedNodes(g.decommissionedNodes)).Add(
+				ofGroup(healthkind.QuorumLost, g.id),
 				g.displayName+" has permanently lost its quorum",
 				fmt.Sprintf(
 					"nodes %v were removed and cannot rejoin, and the Raft group's remaining voters "+
@@ -105,6 +110,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 
 		if g.leader == 0 {
 			leaderless.about(&g, "have no leader", c.unresponsiveNodes(g.assignedNodes)).Add(
+				ofGroup(healthkind.NoLeader, g.id),
 				g.displayName+" has no leader",
 				fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of "+
 					"nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
@@ -112,7 +118,8 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		}
 
 		for _, n := range g.divergedNodes {
-			diverged.Add(fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.displayName, n),
+			diverged.Add(ofReplica(healthkind.ReplicaDiverged, g.id, n),
+				fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.displayName, n),
 				"the replica and the leader applied the same log entries but have different state, "+
 					"so one of them is wrong", c.divergedReplicaAdvice(&g, n))
 		}
@@ -121,6 +128,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		absent := g.nodesWithoutRunningReplica
 		if len(absent) > 0 && !(c.mergesByCause && slices.ContainsFunc(absent, c.isDown)) {
 			missing.about(&g, "are under-replicated", c.missingReplicaAdvice(&g)).Add(
+				ofGroup(healthkind.UnderReplicated, g.id),
 				g.displayName+" is under-replicated",
 				fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v",
 					g.assignedNodes, g.nodesWithoutRunningReplica),
@@ -282,7 +290,7 @@ func MergeConsumerLagNotes(
 	for _, n := range nodes {
 		resp := responses[raftcore.NodeID(n.GetNodeId())]
 		for _, r := range resp.GetConsumerNotes() {
-			behind.Add(r.What, r.Why, r.Try)
+			behind.add(r)
 		}
 		behind.omittedCount += int(resp.GetConsumerNotesMore())
 	}

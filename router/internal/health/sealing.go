@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -28,16 +29,19 @@ func (c *ClusterView) sealingNotes() []*multiraftv1.HealthReason {
 
 		switch {
 		case s.GetError() != "":
-			notes.Add(fmt.Sprintf("node %d cannot seal old records", id), s.GetError()+". "+unsealedEffect,
+			notes.Add(ofNode(healthkind.SealingFailing, id),
+				fmt.Sprintf("node %d cannot seal old records", id), s.GetError()+". "+unsealedEffect,
 				fmt.Sprintf("remove that cause on node %d, which then continues by itself", id))
 		case isPaused:
 		case s.GetConverting() && s.GetUnconvertedBytes() > quickConversionBytesMax:
-			notes.Add(fmt.Sprintf("node %d is converting its records to sealed files", id),
+			notes.Add(ofNode(healthkind.SealingConversion, id),
+				fmt.Sprintf("node %d is converting its records to sealed files", id),
 				fmt.Sprintf("up to %d MiB remain. %s",
 					s.GetUnconvertedBytes()>>20, unsealedEffect),
 				"wait; mrctl cluster sealing shows the progress")
 		case s.GetBacklogBytes() > sealingBacklogBytesMax:
-			notes.Add(fmt.Sprintf("node %d is behind with sealing", id),
+			notes.Add(ofNode(healthkind.SealingBacklog, id),
+				fmt.Sprintf("node %d is behind with sealing", id),
 				fmt.Sprintf("%d MiB wait to be sealed, because clients have priority on the disk. %s",
 					s.GetBacklogBytes()>>20, unsealedEffect),
 				"wait for a time with less load. If mrctl cluster sealing shows that the backlog keeps growing, "+
@@ -46,7 +50,8 @@ func (c *ClusterView) sealingNotes() []*multiraftv1.HealthReason {
 	}
 
 	if isPaused {
-		notes.Add("sealing is paused", fmt.Sprintf("%d MiB wait to be sealed. %s", backlogBytes>>20, unsealedEffect),
+		notes.Add(OfKind(healthkind.SealingPaused),
+			"sealing is paused", fmt.Sprintf("%d MiB wait to be sealed. %s", backlogBytes>>20, unsealedEffect),
 			"mrctl cluster sealing --resume")
 	}
 	return notes.findingsWithOverflowSummary()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -62,11 +63,13 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 		switch {
 		case !slices.ContainsFunc(s.nodesToStop, g.mayVote):
 		case g.leader == 0:
-			needs.about(g, "have no leader").Add(g.displayName+" has no leader",
+			needs.about(g, "have no leader").Add(ofGroup(healthkind.NoLeader, g.id),
+				g.displayName+" has no leader",
 				"the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
 		case !known:
 			needs.about(g, "have a membership change in progress").Add(
+				ofGroup(healthkind.MembershipChanging, g.id),
 				g.displayName+" has a membership change in progress",
 				"until the membership change completes, the Raft group needs a majority of both its old "+
 					"and its new voters", "wait a moment and check again")
@@ -80,6 +83,7 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 			advice := s.safeStopAdvice(g, voters)
 			predicate := fmt.Sprintf("would lose their quorum without %s %s", s.targetKind, s.targetName)
 			needs.about(g, predicate, advice).Add(
+				ofGroup(healthkind.StopLosesQuorum, g.id),
 				fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
 				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters",
 					left, raftcore.QuorumSize(len(voters)), len(voters)),

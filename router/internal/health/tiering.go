@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -23,12 +24,14 @@ func (c *ClusterView) tieringFindings() (reasons, notes []*multiraftv1.HealthRea
 
 	var cluster FindingList
 	if err := c.meta.CheckRemoteStorageOfNodes(); err != nil {
-		cluster.Add("some nodes cannot read the remote records of tiered topics", err.Error(),
+		cluster.Add(OfKind(healthkind.RemoteStorageDiffers),
+			"some nodes cannot read the remote records of tiered topics", err.Error(),
 			"restart those nodes one at a time. If you are moving to a new location, give it to all nodes instead, "+
 				"and run mrctl remote claim --move")
 	}
 	if claimed := c.meta.RemoteStorage(); claimed.GetHasConflict() {
-		cluster.Add(fmt.Sprintf("another cluster with the same ID has used %s", claimed.GetLocation()),
+		cluster.Add(OfKind(healthkind.RemoteStorageConflict),
+			fmt.Sprintf("another cluster with the same ID has used %s", claimed.GetLocation()),
 			"that happens with a clone of the cluster's disks, and can happen after a disaster recovery. "+
 				"No object is deleted, because each cluster may need the other's expired objects",
 			"stop the other cluster permanently, then run mrctl remote claim")
@@ -44,10 +47,12 @@ func (c *ClusterView) bucketFindings() []*multiraftv1.HealthReason {
 		id := n.GetNodeId()
 		switch s := c.statusByNode[raftcore.NodeID(id)].GetRemoteStorage(); {
 		case s.GetProblem() != "":
-			found.Add(fmt.Sprintf("node %d cannot use the remote storage %s", id, s.GetLocation()),
+			found.Add(ofNode(healthkind.RemoteStorageUnavailable, id),
+				fmt.Sprintf("node %d cannot use the remote storage %s", id, s.GetLocation()),
 				s.GetProblem(), fixBucketAdvice)
 		case s.GetMaintenanceProblem() != "":
-			found.Add(fmt.Sprintf("node %d cannot maintain the remote storage %s", id, s.GetLocation()),
+			found.Add(ofNode(healthkind.RemoteStorageMaintenanceFailing, id),
+				fmt.Sprintf("node %d cannot maintain the remote storage %s", id, s.GetLocation()),
 				s.GetMaintenanceProblem(), fixBucketAdvice)
 		}
 	}
@@ -85,7 +90,8 @@ func (c *ClusterView) uploadProblems() []*multiraftv1.HealthReason {
 	var found FindingList
 	for _, t := range c.topicsWhere(func(p *multiraftv1.PartitionTiering) bool { return p.GetProblem() != "" }) {
 		first := t.partitions[0]
-		found.Add(fmt.Sprintf("tiered storage fails in %d of the partitions of topic %s", len(t.partitions), t.name),
+		found.Add(OfKind(healthkind.UploadsFailing),
+			fmt.Sprintf("tiered storage fails in %d of the partitions of topic %s", len(t.partitions), t.name),
 			fmt.Sprintf("in partition %d on node %d: %s. No record is lost: the nodes keep an upload backlog "+
 				"of %s%s", first.partition, first.leader, first.tiering.GetProblem(),
 				units.FormatRoundedSize(float64(t.backlogBytes)), c.diskForecast()),
@@ -101,7 +107,8 @@ func (c *ClusterView) backlogProblems() []*multiraftv1.HealthReason {
 	var found FindingList
 	for _, t := range c.topicsWhere(isSlow) {
 		first := t.partitions[0]
-		found.Add(fmt.Sprintf("uploads fall behind in %d of the partitions of topic %s", len(t.partitions), t.name),
+		found.Add(OfKind(healthkind.UploadBacklog),
+			fmt.Sprintf("uploads fall behind in %d of the partitions of topic %s", len(t.partitions), t.name),
 			fmt.Sprintf("their upload backlog of %s is not shrinking, for example in partition %d on node %d%s",
 				units.FormatRoundedSize(float64(t.backlogBytes)), first.partition, first.leader, c.diskForecast()),
 			"check the speed of the object store and of the network to it. A partition uploads one object at a time, "+
@@ -113,8 +120,9 @@ func (c *ClusterView) backlogProblems() []*multiraftv1.HealthReason {
 func (c *ClusterView) earlyUploadNotes() []*multiraftv1.HealthReason {
 	var found FindingList
 	for _, t := range c.topicsWhere((*multiraftv1.PartitionTiering).GetUploadingEarly) {
-		found.Add(fmt.Sprintf("%d of the partitions of topic %s ignore their local retention", len(t.partitions),
-			t.name),
+		found.Add(OfKind(healthkind.LocalRetentionIgnored),
+			fmt.Sprintf("%d of the partitions of topic %s ignore their local retention", len(t.partitions),
+				t.name),
 			"the disk of a replica is 80% full or close to rejecting writes, so their records move to the bucket "+
 				"as early as possible, and consumers read more from there",
 			"free or add disk space; mrctl node list shows each node's disk")
@@ -154,8 +162,9 @@ func (c *ClusterView) lostObjectProblems() []*multiraftv1.HealthReason {
 			}
 
 			isReported[o.GetName()] = true
-			found.Add(fmt.Sprintf("offsets %d to %d of topic %s partition %d cannot be read from the bucket",
-				o.GetFirstOffset(), o.GetEndOffset()-1, topic.GetName(), partition),
+			found.Add(ofGroup(healthkind.RemoteObjectLost, o.GetGroupId()),
+				fmt.Sprintf("offsets %d to %d of topic %s partition %d cannot be read from the bucket",
+					o.GetFirstOffset(), o.GetEndOffset()-1, topic.GetName(), partition),
 				o.GetProblem()+". Consumers that reach these offsets wait, and skip nothing",
 				"restore the object, for example from an earlier version or from a copy of the bucket "+
 					"that the nodes have used, and check the bucket's lifecycle rules. "+

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -43,7 +44,8 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 		}
 
 		delete(partitionCounts, id)
-		notes.Add(fmt.Sprintf("the transaction of %q has been open for %v and holds back consumers", id, age(g)),
+		notes.Add(OfKind(healthkind.TransactionOpenTooLong),
+			fmt.Sprintf("the transaction of %q has been open for %v and holds back consumers", id, age(g)),
 			fmt.Sprintf("read_committed consumers of topic %s, partition %d, cannot read past offset %d until the "+
 				"transaction ends. Partitions held back: %d. The transaction's timeout is %v",
 				g.topic, g.partition, t.GetLastStableOffset(), count, time.Duration(t.GetTimeoutMs())*time.Millisecond),

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -14,6 +15,7 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 	switch {
 	case len(behind) > 0:
 		return []*multiraftv1.HealthReason{{
+			Kind: healthkind.UpgradeInProgress,
 			What: fmt.Sprintf("an upgrade is in progress: nodes %v run an earlier build than the others", behind),
 			Why: fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support",
 				known),
@@ -22,6 +24,7 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 		}}
 	case known > max(c.meta.Version(), c.localClusterVersion):
 		return []*multiraftv1.HealthReason{{
+			Kind: healthkind.UpgradeNotFinalized,
 			What: "an upgrade is ready to be finalized",
 			Why: fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d. "+
 				"The upgrade can be rolled back until it is finalized. The upgrade is finalized automatically once "+

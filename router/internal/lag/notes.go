@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/internal/health"
@@ -139,25 +140,29 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 				"subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
 
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic),
+		to.Add(health.OfKind(healthkind.ConsumerAbsent),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic),
 			withLag(why), try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching",
-			group, age, topic, member),
+		to.Add(health.OfKind(healthkind.ConsumerNotFetching),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not fetching",
+				group, age, topic, member),
 			withLag("the consumer sends heartbeats but no fetch requests"),
 			fmt.Sprintf("check whether the consumer (%s) is stuck on a record or has paused the partition, "+
 				"then restart that consumer", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets",
-			group, age, topic, member),
+		to.Add(health.OfKind(healthkind.ConsumerNotCommitting),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is not committing offsets",
+				group, age, topic, member),
 			withLag("the consumer fetches records but does not commit offsets; "+
 				"if it stops, the next consumer will read the same records again"),
 			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an "+
 				"explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly",
 				consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving",
-			group, age, topic),
+		to.Add(health.OfKind(healthkind.ConsumerGroupUnstable),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving",
+				group, age, topic),
 			withLag(fmt.Sprintf(
 				"%d members joined the consumer group within a few minutes, each staying less than a minute",
 				memberChurnThreshold)),
@@ -169,8 +174,9 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 		if len(g.GetMembers()) == 0 {
 			why += ". The consumer group also has no members"
 		}
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: an open transaction holds back records",
-			group, age, topic), withLag(why),
+		to.Add(health.OfKind(healthkind.ConsumerBlockedByTransaction),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: an open transaction holds back records",
+				group, age, topic), withLag(why),
 			"if the consumers use read_uncommitted, check that they are running. "+
 				"Otherwise find the transaction and check its producer: mrctl txn list")
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
@@ -178,8 +184,9 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 		if b.catchUpTime > 0 {
 			why = fmt.Sprintf("at the current rate the consumer will catch up in %s", formatDuration(b.catchUpTime))
 		}
-		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow",
-			group, age, topic, member), withLag(why), b.slowConsumerAdvice(consumer))
+		to.Add(health.OfKind(healthkind.ConsumerSlow),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow",
+				group, age, topic, member), withLag(why), b.slowConsumerAdvice(consumer))
 	}
 }
 

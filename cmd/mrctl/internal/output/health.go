@@ -15,6 +15,10 @@ type HealthReason struct {
 	SuggestedFix string `json:"try"`
 	// RaftGroups is the number of Raft groups that a merged problem stands for.
 	RaftGroups uint32 `json:"raft_groups,omitempty"`
+	// Kind is the stable name of the kind of finding. Node and Group are set if they apply.
+	Kind  string `json:"kind,omitempty"`
+	Node  uint64 `json:"node,omitempty"`
+	Group uint64 `json:"group,omitempty"`
 }
 
 // ConvertHealthReasons converts protobuf health check results to their printable form. The result
@@ -22,7 +26,10 @@ type HealthReason struct {
 func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	reasons := []HealthReason{}
 	for _, r := range all {
-		reasons = append(reasons, HealthReason{r.GetWhat(), r.GetWhy(), r.GetTry(), r.GetRaftGroups()})
+		reasons = append(reasons, HealthReason{
+			Problem: r.GetWhat(), Cause: r.GetWhy(), SuggestedFix: r.GetTry(), RaftGroups: r.GetRaftGroups(),
+			Kind: r.GetKind(), Node: r.GetNodeId(), Group: r.GetGroupId(),
+		})
 	}
 	return reasons
 }
