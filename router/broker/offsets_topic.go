@@ -41,19 +41,17 @@ type offsetsLog struct {
 
 func (l offsetsLog) Append(ctx context.Context, expectedOffset int64, batch []byte) error {
 	calls := l.appender.deps.CallTracker
-	if err := calls.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(context.WithValue(ctx, publisherContextKey{}, true), calls)
+	if err != nil {
 		return err
 	}
-	defer calls.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(context.WithValue(ctx, publisherContextKey{}, true))
-	defer cancel()
+	defer endCall()
 
 	item := &multiraftv1.AppendItem{
 		TopicId: l.topicID, Partition: l.partition, ExpectedOffset: &expectedOffset,
 		Content: &multiraftv1.AppendItem_Batch{Batch: batch},
 	}
-	_, err := l.appender.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item})
+	_, err = l.appender.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item})
 	return err
 }
 

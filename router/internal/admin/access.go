@@ -90,13 +90,11 @@ func runAccessChangeOnLeader[T any](
 	req proto.Message,
 	serveLocally func(context.Context, *dispatch.Hosted) (*T, error),
 ) (*T, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,
 		req, serveLocally)
@@ -107,13 +105,11 @@ func runAccessChangeOnLeader[T any](
 func runAccessQueryOnLeader[T any](
 	ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T,
 ) (*T, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if resp, ok := request.QueryMetadataLeader[T](ctx, s.deps.Routes, req); ok {
 		return resp, nil

@@ -20,13 +20,11 @@ import (
 func (s *TopicAdmin) DescribeClusterDefaults(
 	ctx context.Context, req *multiraftv1.DescribeClusterDefaultsRequest,
 ) (*multiraftv1.DescribeClusterDefaultsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	resp, ok := request.QueryMetadataLeader[multiraftv1.DescribeClusterDefaultsResponse](ctx, s.deps.Routes, req)
 	if ok {
@@ -42,13 +40,11 @@ func (s *TopicAdmin) DescribeClusterDefaults(
 func (s *TopicAdmin) AlterClusterDefaults(
 	ctx context.Context, req *multiraftv1.AlterClusterDefaultsRequest,
 ) (*multiraftv1.AlterClusterDefaultsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	changes, err := s.validateDefaultChanges(toMetadataSettings(req.GetChanges()))
 	if err != nil {

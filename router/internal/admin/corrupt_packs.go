@@ -27,13 +27,11 @@ type PackAdmin struct{ deps *Deps }
 func (s *PackAdmin) FindCorruptPack(
 	ctx context.Context, req *multiraftv1.FindCorruptPackRequest,
 ) (*multiraftv1.FindCorruptPackResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	from := raftcore.Offset(req.GetFromOffset())
 	if from < 0 || from == math.MaxInt64 {
@@ -121,13 +119,11 @@ func packToAPI(p *partition.Pack, logStart raftcore.Offset) *multiraftv1.Corrupt
 func (s *PackAdmin) DropCorruptPack(
 	ctx context.Context, req *multiraftv1.DropCorruptPackRequest,
 ) (*multiraftv1.DropCorruptPackResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	g, err := (&PlacementAdmin{s.deps}).lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {

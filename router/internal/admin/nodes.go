@@ -27,13 +27,11 @@ const KafkaAddrsMax = 16
 func (s *NodeAdmin) RegisterNode(
 	ctx context.Context, req *multiraftv1.RegisterNodeRequest,
 ) (*multiraftv1.RegisterNodeResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	node := &metav1.Node{
 		NodeId:      req.GetNodeId(),
@@ -129,13 +127,11 @@ func checkKafkaAddrs(addrs []string) error {
 func (s *NodeAdmin) JoinNode(
 	ctx context.Context, req *multiraftv1.JoinNodeRequest,
 ) (*multiraftv1.JoinNodeResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	for _, f := range []struct{ name, value string }{
 		{"store_id", req.GetStoreId()}, {"client_addr", req.GetClientAddr()}, {"peer_addr", req.GetPeerAddr()},

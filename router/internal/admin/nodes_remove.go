@@ -72,13 +72,11 @@ func (s *NodeAdmin) awaitEarlierCommands(ctx context.Context, h *dispatch.Hosted
 func (s *NodeAdmin) RemoveNode(
 	ctx context.Context, req *multiraftv1.RemoveNodeRequest,
 ) (*multiraftv1.RemoveNodeResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")

@@ -21,13 +21,11 @@ import (
 func (s *PlacementAdmin) TransferLeader(
 	ctx context.Context, req *multiraftv1.TransferLeaderRequest,
 ) (*multiraftv1.TransferLeaderResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {

@@ -23,13 +23,11 @@ import (
 func (s *PlacementAdmin) MovePartition(
 	ctx context.Context, req *multiraftv1.MovePartitionRequest,
 ) (*multiraftv1.MovePartitionResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	switch n := len(req.GetNodes()); {
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):

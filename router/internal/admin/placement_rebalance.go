@@ -118,13 +118,11 @@ func runRebalancingRequest[T any](
 	req proto.Message,
 	change func(context.Context, *dispatch.Hosted) (*T, error),
 ) (*T, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req, change)
 }

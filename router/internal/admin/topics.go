@@ -28,13 +28,11 @@ type TopicAdmin struct{ deps *Deps }
 func (s *TopicAdmin) CreateTopic(
 	ctx context.Context, req *multiraftv1.CreateTopicRequest,
 ) (*multiraftv1.CreateTopicResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
 		return nil, request.ClientError(s.deps.Backend, err)
@@ -171,13 +169,11 @@ func (s *TopicAdmin) unavailableNodes() (nodes []uint64) {
 func (s *TopicAdmin) ListTopics(
 	ctx context.Context, req *multiraftv1.ListTopicsRequest,
 ) (*multiraftv1.ListTopicsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.GetRequireLeader() {
 		return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
@@ -222,13 +218,11 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 func (s *TopicAdmin) AddPartitions(
 	ctx context.Context, req *multiraftv1.AddPartitionsRequest,
 ) (*multiraftv1.AddPartitionsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if err := checkAssignmentsSize(req.GetAssignments()); err != nil {
 		return nil, err

@@ -88,13 +88,11 @@ func applyTopicSettingChanges(
 func (s *TopicAdmin) AlterTopic(
 	ctx context.Context, req *multiraftv1.AlterTopicRequest,
 ) (*multiraftv1.AlterTopicResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil &&
 		len(req.GetSettings()) == 0 {

@@ -21,13 +21,11 @@ import (
 func (s *TopicAdmin) BlockAutoCreate(
 	ctx context.Context, req *multiraftv1.BlockAutoCreateRequest,
 ) (*multiraftv1.BlockAutoCreateResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	var blocks []*metav1.AutoCreateBlock
 	// Copy at most one name more than the limit. That is enough for the validation below to reject
@@ -64,13 +62,11 @@ func (s *TopicAdmin) BlockAutoCreate(
 func (s *TopicAdmin) UnblockAutoCreate(
 	ctx context.Context, req *multiraftv1.UnblockAutoCreateRequest,
 ) (*multiraftv1.UnblockAutoCreateResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.GetAll() == (req.GetName() != "") {
 		return nil, reason.InvalidField("name", "the request must set exactly one of the fields name and all")
@@ -115,13 +111,11 @@ func (s *TopicAdmin) UnblockAutoCreate(
 func (s *TopicAdmin) ListAutoCreateBlocks(
 	ctx context.Context, req *multiraftv1.ListAutoCreateBlocksRequest,
 ) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	// If the query fails, use the local metadata. That is also correct if the metadata leader's
 	// build is too old for this RPC, because no name can be blocked in such a cluster.

@@ -23,13 +23,11 @@ import (
 func (s *TopicAdmin) DeleteTopic(
 	ctx context.Context, req *multiraftv1.DeleteTopicRequest,
 ) (*multiraftv1.DeleteTopicResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
@@ -94,13 +92,11 @@ func (s *TopicAdmin) clusterTimeMillis() int64 {
 func (s *TopicAdmin) UndeleteTopic(
 	ctx context.Context, req *multiraftv1.UndeleteTopicRequest,
 ) (*multiraftv1.UndeleteTopicResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
@@ -186,13 +182,11 @@ func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest
 func (s *TopicAdmin) ListDeletedTopics(
 	ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest,
 ) (*multiraftv1.ListDeletedTopicsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
@@ -228,13 +222,11 @@ func compareByNameThenNewestDeletion(a, b *metav1.DeletedTopic) int {
 func (s *TopicAdmin) KeepDeletedTopics(
 	ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest,
 ) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {

@@ -17,13 +17,11 @@ import (
 func (s *TopicAdmin) DeleteRecords(
 	ctx context.Context, req *multiraftv1.DeleteRecordsRequest,
 ) (*multiraftv1.DeleteRecordsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.GetBeforeOffset() < 0 {
 		return nil, reason.InvalidField("before_offset", "%d is negative", req.GetBeforeOffset())

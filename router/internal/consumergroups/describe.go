@@ -28,13 +28,11 @@ var consumerGroupStateToAPI = map[coordinator.GroupState]multiraftv1.ConsumerGro
 func (s *ConsumerGroups) DescribeConsumerGroup(
 	ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest,
 ) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {

@@ -39,13 +39,11 @@ func New(d *request.Deps, lagTracker *lag.Tracker) (*ConsumerGroups, *lag.Monito
 func (s *ConsumerGroups) ListConsumerGroups(
 	ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest,
 ) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	all := s.deps.Backend.Table().Meta.Coordinators().GetPartitions()
 	switch {
@@ -115,13 +113,11 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(
 func (s *ConsumerGroups) CommitOffsets(
 	ctx context.Context, req *multiraftv1.CommitOffsetsRequest,
 ) (*multiraftv1.CommitOffsetsResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	offsets, err := ParseOffsetCommit(s.deps, req)
 	if err != nil {
@@ -193,15 +189,13 @@ func ParseOffsetCommit(
 func (s *ConsumerGroups) DeleteConsumerGroup(
 	ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest,
 ) (*multiraftv1.DeleteConsumerGroupResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
+	defer endCall()
 
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
-
-	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse),
+	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse),
 		func(reply func(error)) coordinator.Request {
 			return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
 		})

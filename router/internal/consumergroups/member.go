@@ -25,13 +25,11 @@ const fastHeartbeatIntervalMillis = 200
 func (s *ConsumerGroups) ConsumerHeartbeat(
 	ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest,
 ) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if err := validateHeartbeatRequest(req); err != nil {
 		return nil, err

@@ -80,13 +80,11 @@ func (s *StatusReporter) NodeStatus(
 func (s *StatusReporter) DescribeGroup(
 	ctx context.Context, req *multiraftv1.DescribeGroupRequest,
 ) (*multiraftv1.DescribeGroupResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	t := s.deps.Backend.Table()
 	g := raftcore.GroupID(req.GetGroupId())
@@ -182,13 +180,11 @@ func (s *StatusReporter) ClusterHealth(
 func (s *StatusReporter) CanStop(
 	ctx context.Context, req *multiraftv1.CanStopRequest,
 ) (*multiraftv1.CanStopResponse, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if req.GetRack() != "" && req.GetNodeId() != 0 {
 		return nil, reason.InvalidField("rack", "the request must set only one of the fields node_id and rack")

@@ -34,13 +34,11 @@ func ServeAtLeader[T any](
 	ctx context.Context, d *request.Deps, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serve func(context.Context, *dispatch.Hosted) (*T, error),
 ) (*T, error) {
-	if err := d.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, d.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer d.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, d.Routes, g, onLoss, req, serve)
 }

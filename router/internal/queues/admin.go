@@ -40,30 +40,17 @@ func NewAdmin(d *request.Deps, q *Service, groups *consumergroups.ConsumerGroups
 
 func (s *Admin) meta() *metadata.State { return s.deps.Backend.Table().Meta }
 
-// beginCall registers a call and sets its timeout.
-func (s *Admin) beginCall(ctx context.Context) (_ context.Context, end func(), err error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
-		return nil, nil, err
-	}
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	return ctx, func() {
-		cancel()
-		s.deps.CallTracker.EndCall()
-	}, nil
-}
-
 // changeQueue runs serve on the metadata leader. It then waits until this node's copy of the queue,
 // which is nil if there is none, shows the change.
 func changeQueue[T any](
 	ctx context.Context, s *Admin, req queueRequest,
 	serve func(context.Context, *dispatch.Hosted) (*T, error), showsChange func(*metadata.ShareGroup) bool,
 ) (*T, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	if err := metadata.ValidateShareGroupName(req.GetGroup()); err != nil {
 		return nil, request.ClientError(s.deps.Backend, err)

@@ -27,11 +27,11 @@ const (
 func (s *Admin) ListQueues(
 	ctx context.Context, req *multiraftv1.ListQueuesRequest,
 ) (*multiraftv1.ListQueuesResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListQueuesResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
@@ -49,11 +49,11 @@ func (s *Admin) ListQueues(
 func (s *Admin) DescribeQueue(
 	ctx context.Context, req *multiraftv1.DescribeQueueRequest,
 ) (*multiraftv1.DescribeQueueResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	if _, ok := s.meta().ShareGroup(req.GetGroup()); ok {
 		return s.describe(ctx, req.GetGroup())

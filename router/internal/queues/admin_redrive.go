@@ -24,11 +24,11 @@ var redriveSettings = map[string]string{"share.auto.offset.reset": "earliest", "
 func (s *Admin) RedriveDeadLetters(
 	ctx context.Context, req *multiraftv1.RedriveDeadLettersRequest,
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	ctx, call := s.deps.Routes.StartAuditedCall(ctx, req)
 	resp, err := s.redrive(ctx, req)

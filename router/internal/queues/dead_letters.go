@@ -49,13 +49,11 @@ type deadLetterWriter struct {
 
 func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 	calls := w.service.deps.CallTracker
-	if err := calls.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, calls)
+	if err != nil {
 		return err
 	}
-	defer calls.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	w.topic, err = w.service.deps.Backend.Table().Meta.DeadLetterTopic(w.target.group)
 	if err != nil {

@@ -65,13 +65,11 @@ func (a *Admin) checkLeaderHasStorage(ctx context.Context, h *dispatch.Hosted) e
 func (a *Admin) ClaimRemoteStorage(
 	ctx context.Context, req *multiraftv1.ClaimRemoteStorageRequest,
 ) (*multiraftv1.ClaimRemoteStorageResponse, error) {
-	if err := a.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, a.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer a.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	return request.RunAtLeader(ctx, a.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ClaimRemoteStorageResponse, error) {
@@ -154,13 +152,11 @@ func (a *Admin) proposeClaim(ctx context.Context, h *dispatch.Hosted, claimed *m
 func (a *Admin) VerifyRemoteObjects(
 	ctx context.Context, req *multiraftv1.VerifyRemoteObjectsRequest,
 ) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
-	if err := a.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, a.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer a.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	from := raftcore.Offset(req.GetFromOffset())
 	if from < 0 || from == math.MaxInt64 {

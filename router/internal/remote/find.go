@@ -21,19 +21,17 @@ const concurrentFindsMax = 32
 func (a *Admin) FindRemoteObject(
 	ctx context.Context, req *multiraftv1.FindRemoteObjectRequest,
 ) (*multiraftv1.FindRemoteObjectResponse, error) {
-	if err := a.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, a.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer a.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if !tiering.IsFindable(req.GetName()) {
 		return nil, reason.InvalidField("name", "%.80q is not the name of an object of tiered storage", req.GetName())
 	}
 
-	err := a.find(ctx, req.GetName())
+	err = a.find(ctx, req.GetName())
 	resp := &multiraftv1.FindRemoteObjectResponse{NodeId: uint64(a.deps.Backend.Node()), Found: err == nil}
 	if err != nil {
 		resp.Problem, resp.Missing = err.Error(), errors.Is(err, tiering.ErrObjectMissing)

@@ -3,6 +3,8 @@ package request
 import (
 	"context"
 	"time"
+
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 )
 
 // DefaultTimeout is the timeout for a call whose client set no deadline.
@@ -14,4 +16,18 @@ func WithDefaultTimeout(ctx context.Context) (context.Context, context.CancelFun
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, DefaultTimeout)
+}
+
+// BeginCall registers a call with the tracker, and adds the default timeout to ctx. It fails if the
+// node is stopping. Otherwise the caller must call endCall exactly once.
+func BeginCall(ctx context.Context, calls *flow.CallTracker) (_ context.Context, endCall func(), err error) {
+	if err := calls.BeginCall(); err != nil {
+		return nil, nil, err
+	}
+
+	ctx, cancel := WithDefaultTimeout(ctx)
+	return ctx, func() {
+		cancel()
+		calls.EndCall()
+	}, nil
 }

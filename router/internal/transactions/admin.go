@@ -152,28 +152,15 @@ func NewAdmin(d *request.Deps) *TransactionAdmin { return &TransactionAdmin{deps
 // in gRPC's default message size, even if every transactional ID has the maximum length.
 const listedTransactionsMax = 2000
 
-// beginCall registers a call, and returns its context and the function that ends it.
-func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func(), error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
-		return nil, nil, err
-	}
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	return ctx, func() {
-		cancel()
-		s.deps.CallTracker.EndCall()
-	}, nil
-}
-
 // ListTransactions lists the transactional IDs of all coordinators.
 func (s *TransactionAdmin) ListTransactions(
 	ctx context.Context, req *multiraftv1.ListTransactionsRequest,
 ) (*multiraftv1.ListTransactionsResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	count := len(s.deps.Backend.Table().Meta.Coordinators().GetPartitions())
 	switch {
@@ -265,11 +252,11 @@ func (s *TransactionAdmin) coordinatorRaftGroup(id string) (raftcore.GroupID, er
 func (s *TransactionAdmin) DescribeTransaction(
 	ctx context.Context, req *multiraftv1.DescribeTransactionRequest,
 ) (*multiraftv1.DescribeTransactionResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {
@@ -286,11 +273,11 @@ func (s *TransactionAdmin) DescribeTransaction(
 func (s *TransactionAdmin) AbortTransaction(
 	ctx context.Context, req *multiraftv1.AbortTransactionRequest,
 ) (*multiraftv1.AbortTransactionResponse, error) {
-	ctx, end, err := s.beginCall(ctx)
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer endCall()
 
 	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {

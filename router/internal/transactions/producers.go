@@ -138,13 +138,11 @@ func runTransactionalRequest[T any](
 	coordinatorKey string,
 	serve func(context.Context, transaction.Producer) (*T, error),
 ) (*T, error) {
-	if err := s.deps.CallTracker.BeginCall(); err != nil {
+	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
+	if err != nil {
 		return nil, err
 	}
-	defer s.deps.CallTracker.EndCall()
-
-	ctx, cancel := request.WithDefaultTimeout(ctx)
-	defer cancel()
+	defer endCall()
 
 	if err := CheckTransactionalID(req.GetTransactionalId()); err != nil {
 		return nil, err
