@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"maps"
+	"slices"
 	"testing"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -127,6 +128,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 		t.Fatalf("AppendOnce() receipt = %v, want offset 0 and at least 2 fsynced replicas", rec)
 	}
 
+	everyNode := []rpcClients{r, dialRPCClients(t, c.ClientAddr(2)), dialRPCClients(t, c.ClientAddr(3))}
 	in := invalidRPCBuilder{ctx, t, r}
 	flipped := encodeBatch(t, recordbatch.None, "flipped")
 	flipped[len(flipped)-1] ^= 1
@@ -193,10 +195,52 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 			if status.Convert(err).Message() == "" {
 				t.Fatal("the invalid request returned an error with an empty message, want an explanation")
 			}
+
+			// Only the partition's state machine knows a producer's sequence number and epoch.
+			if !slices.Contains([]string{"UNKNOWN_PRODUCER", "SEQUENCE_GAP", "PRODUCER_FENCED"}, tc.reason) {
+				wantNotProposed(ctx, t, everyNode, tc.call)
+			}
 		})
 	}
 
 	wantNothingStored(ctx, t, r, before, id)
+}
+
+// wantNotProposed checks that an invalid request stays out of every Raft log. A leader can append an
+// empty entry at any time, so one new entry proves nothing. The function therefore repeats the
+// request: if it were proposed, one log would grow by at least the number of repetitions.
+func wantNotProposed(ctx context.Context, t *testing.T, nodes []rpcClients, invalidCall func() error) {
+	t.Helper()
+	const repetitions = 20
+
+	before := lastIndexByRaftGroup(ctx, t, nodes)
+	for range repetitions {
+		if invalidCall() == nil {
+			t.Fatal("a repetition of the invalid request succeeded, want an error")
+		}
+	}
+
+	after := lastIndexByRaftGroup(ctx, t, nodes)
+	for g, index := range before {
+		if after[g] >= index+repetitions {
+			t.Errorf("%d invalid requests grew the log of Raft group %d from index %d to %d, want them not proposed",
+				repetitions, g, index, after[g])
+		}
+	}
+}
+
+// lastIndexByRaftGroup returns the highest log index that any replica of each Raft group has.
+func lastIndexByRaftGroup(ctx context.Context, t *testing.T, nodes []rpcClients) map[uint64]uint64 {
+	t.Helper()
+	last := map[uint64]uint64{}
+	for _, n := range nodes {
+		st, err := n.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
+		must(t, err)
+		for _, replica := range st.GetReplicas() {
+			last[replica.GetGroupId()] = max(last[replica.GetGroupId()], replica.GetLastIndex())
+		}
+	}
+	return last
 }
 
 // awaitAllEntriesApplied polls stateHashByRaftGroup until two consecutive results are equal,

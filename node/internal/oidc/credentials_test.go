@@ -383,7 +383,21 @@ func TestStreamsResumeWithNextToken(t *testing.T) {
 // A backup of an earlier release can have an ACL whose principal is now rejected.
 func TestVerbatimRangeACLKeepsPrincipal(t *testing.T) {
 	c := startCluster(t)
-	rule := ruleFor("User:CN=eve;O=Shop", client.Deny("", "all", "topic:orders"))
+	const principal = "User:CN=eve;O=Shop"
+	rule := ruleFor(principal, client.Deny("", "all", "topic:orders"))
 	rule.Host, rule.HostIsRange, rule.Verbatim = "10.0.0.0/8", true, true
 	c.addRules(rule)
+
+	rules, err := c.admin.ListRules(c.ctx, "")
+	testkit.Must(t, err)
+
+	var got []string
+	for _, r := range rules {
+		if r.GetHost() == rule.GetHost() {
+			got = append(got, r.GetPrincipal())
+		}
+	}
+	if len(got) != 1 || got[0] != principal {
+		t.Errorf("principals of the ACLs for %s = %q, want only %q", rule.GetHost(), got, principal)
+	}
 }
