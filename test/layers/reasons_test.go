@@ -43,8 +43,8 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 		ast.Inspect(f.syntaxTree, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.CallExpr:
-				if s, ok := n.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Add" && len(n.Args) == 3 && lists {
-					take(f, n.Args[0])
+				if s, ok := n.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Add" && len(n.Args) == 4 && lists {
+					take(f, n.Args[1])
 				} else if ok && s.Sel.Name == "add" && isMirror {
 					take(f, n.Args[1])
 					all[len(all)-1] = `mirrored topic \S+ ` + all[len(all)-1]
