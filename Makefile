@@ -48,7 +48,7 @@ run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; AR
 # vet is off here because `make lint` runs it. Results are not cached, because Go does not track the
 # source of the binaries that some tests build. The slowest packages start first.
 TEST := go test -vet=off -count=1
-SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
+SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/grpcapi
 PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./mirror ./node ./proto ./raftcore ./registry ./router ./transport)
 # These examples start a node, and an example cannot call testkit.Integration.
 NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser|Client_AppendAt)$$
@@ -123,7 +123,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	cd proto && if [ -e image.binpb ]; then $(BUF) breaking --against image.binpb; fi
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
-	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
+	go test ./router/broker/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
 	go test -p 1 ./node ./cmd/multiraftd ./cmd/mrctl ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
 release-check: ## run every kind of suite, or continue an interrupted run (under 2 hours; JOBS='upgrade s3' repeats these)

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -152,8 +152,8 @@ func contextWithConn(ctx context.Context, c net.Conn) context.Context {
 }
 
 // requestCredentials returns the Authorization header, remote host and TLS state of a request.
-func requestCredentials(r *http.Request) api.Shown {
-	s := api.Shown{
+func requestCredentials(r *http.Request) grpcapi.Shown {
+	s := grpcapi.Shown{
 		Login: r.Header.Get("Authorization"), ClientID: r.Header.Get("Multiraft-Client-Id"), UserAgent: r.UserAgent(),
 	}
 	raw, ok := r.Context().Value(connContextKey{}).(net.Conn)
@@ -260,10 +260,10 @@ func (p *httpHandlers) requirePermission(
 // browsers show a login prompt. It responds with 503 if the node cannot decide yet.
 func (reject rejectFunc) writeAuthError(w http.ResponseWriter, r *http.Request, caller access.Caller, err error) {
 	code := http.StatusForbidden
-	if denial, ok := errors.AsType[*access.DeniedError](err); ok && denial.ACLsMayBeStale || api.IsRetriable(err) {
+	if denial, ok := errors.AsType[*access.DeniedError](err); ok && denial.ACLsMayBeStale || grpcapi.IsRetriable(err) {
 		code = http.StatusServiceUnavailable
 	} else if caller.User == "" {
-		w.Header().Set("WWW-Authenticate", api.Shown{Login: r.Header.Get("Authorization")}.Challenge())
+		w.Header().Set("WWW-Authenticate", grpcapi.Shown{Login: r.Header.Get("Authorization")}.Challenge())
 		code = http.StatusUnauthorized
 	}
 	reject(w, r, err.Error(), code)

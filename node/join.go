@@ -16,7 +16,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
@@ -139,7 +139,7 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 // fatalJoinError converts a permanent JoinNode error to the error that Start returns. It returns
 // nil if the join can be retried.
 func (j *joiner) fatalJoinError(err error) error {
-	if api.IsRetriable(err) || status.Code(err) == codes.Unknown {
+	if grpcapi.IsRetriable(err) || status.Code(err) == codes.Unknown {
 		return nil
 	}
 

@@ -35,9 +35,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport"
@@ -57,7 +57,7 @@ type Node struct {
 	tracer           *tracing.Tracer
 	actorGoroutines  workers.GoroutineCache // goroutines that run the actors
 	backgroundReads  sync.WaitGroup         // reads that the actors have started on other goroutines
-	grpcServer       *api.Server
+	grpcServer       *grpcapi.Server
 	clock            systemClock
 	kafkaServer      *kafka.Server
 	httpServer       *http.Server
@@ -105,7 +105,7 @@ type sharedNodeState struct {
 	quotas             *access.Quotas
 	remoteStorage      *tiering.Storage // nil if the node has none
 	broker             *broker.Broker
-	grpcServices       *api.Services
+	grpcServices       *grpcapi.Services
 	schemaRegistry     *registryapi.Service
 	httpAPIOnce        sync.Once
 	httpAPI            *httpapi.Handler
@@ -519,7 +519,7 @@ func (n *Node) startLoopsAndServers(context.Context) error {
 	n.startAccessControl()
 	n.startIdentityProviderLoops()
 	n.backgroundLoops.Go(func() { n.schemaRegistry.Validator.PreloadLoop(n.backgroundLoopCtx) })
-	n.grpcServer = api.NewServer(n.clientListener, n.grpcServerConfig(), n.grpcServices)
+	n.grpcServer = grpcapi.NewServer(n.clientListener, n.grpcServerConfig(), n.grpcServices)
 	n.grpcServer.Start()
 	n.console.Store(n.newConsole())
 	n.kafkaServer = n.newKafkaServer()

@@ -25,8 +25,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -206,12 +206,12 @@ func (r *registration) registerSelf(ctx context.Context) {
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
 	_, err := r.grpcServices.RegisterNode(localCtx, req)
 	cancel()
-	if err != nil && api.IsRetriable(err) && !r.hasMetadataLeader() {
+	if err != nil && grpcapi.IsRetriable(err) && !r.hasMetadataLeader() {
 		r.discoverPeerAddrChanges(ctx)
 		err = r.registerThroughPeers(ctx, req)
 	}
 
-	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
+	if err == nil || grpcapi.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
 		// Keep running after success or a transient error. Unimplemented counts as transient: it
 		// means that a different gRPC server is listening on the peer's address for the moment.
 		return
@@ -287,7 +287,7 @@ func (r *registration) probeNodeID(ctx context.Context, addr string) uint64 {
 func (r *registration) registerThroughPeers(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (err error) {
 	peers := r.peerFinder.PeerAddrs()
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
-		if err = r.registerThroughPeer(ctx, peers[id], req); err == nil || !api.IsRetriable(err) {
+		if err = r.registerThroughPeer(ctx, peers[id], req); err == nil || !grpcapi.IsRetriable(err) {
 			return err
 		}
 	}
@@ -323,8 +323,8 @@ func (r *registration) registerThroughPeer(
 	}
 
 	return r.setup.withAdminClient(resp.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
-		_, err := a.RegisterNode(api.WithClusterID(r.cfg.withCredentials(ctx), r.self.Cluster), req)
-		if api.IsWrongCluster(err) {
+		_, err := a.RegisterNode(grpcapi.WithClusterID(r.cfg.withCredentials(ctx), r.self.Cluster), req)
+		if grpcapi.IsWrongCluster(err) {
 			return status.Errorf(codes.Unavailable,
 				"cannot register this node with the cluster: the client address of node %d (%s) belongs "+
 					"to another cluster", resp.GetNodeId(), resp.GetClientAddr())

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/scram"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
@@ -107,7 +107,7 @@ func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 		}
 
 		if s.registration.isRegistered(s.core.Table().Meta) {
-			if err := s.tryBootstrapAuthorization(ctx); err != nil && !api.IsRetriable(err) {
+			if err := s.tryBootstrapAuthorization(ctx); err != nil && !grpcapi.IsRetriable(err) {
 				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}
 		}

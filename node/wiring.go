@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -121,7 +121,7 @@ func (h *sharedNodeState) setIdentity(id store.Node) {
 
 // startBroker constructs the broker, and its gRPC adapter. The Kafka adapter starts later.
 func (n *Node) startBroker() {
-	forwarder := api.NewForwarder(api.Config{
+	forwarder := grpcapi.NewForwarder(grpcapi.Config{
 		Core:      n.core,
 		Cluster:   n.self.Cluster,
 		Recovery:  n.self.Recovery,
@@ -132,7 +132,7 @@ func (n *Node) startBroker() {
 		Gate:      n.authorizer,
 		Passwords: n.passwordVerifier,
 		Tokens:    n.oauthTokenChecker,
-		Tracing:   api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
+		Tracing:   grpcapi.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
 		Login:     n.cfg.basicAuthHeader(),
 		TLS:       n.certs.client,
 		Proven:    n.certProvesNodeID,
@@ -181,11 +181,11 @@ func (n *Node) startBroker() {
 		ElectionTimeout:           n.cfg.ElectionTimeout,
 		LagMeasurementInterval:    n.cfg.LagInterval,
 	})
-	n.grpcServices = api.NewAdapter(n.broker, forwarder)
+	n.grpcServices = grpcapi.NewAdapter(n.broker, forwarder)
 }
 
-func (n *Node) grpcServerConfig() api.ServerConfig {
-	return api.ServerConfig{
+func (n *Node) grpcServerConfig() grpcapi.ServerConfig {
+	return grpcapi.ServerConfig{
 		Tracer:          n.tracer,
 		TLS:             n.certs.client,
 		ConnectionsMax:  n.cfg.clientConnectionLimit(),

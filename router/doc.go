@@ -13,6 +13,6 @@
 //
 //	dispatch  the Router actor and its routing table
 //	broker    appends, fetches and admin operations, independent of the protocol
-//	api       the gRPC services, an adapter over broker
+//	grpcapi   the gRPC services, an adapter over broker
 //	reason    the error reasons that all protocols share
 package router

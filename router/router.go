@@ -4,22 +4,22 @@ import (
 	"context"
 	"time"
 
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 )
 
 // Serve listens on addr and serves the given services until ctx is canceled, then shuts down
 // gracefully. It returns an error if it cannot listen on addr or accept connections.
 func Serve(ctx context.Context, addr string, services ...Service) error {
-	return api.Serve(ctx, addr, services...)
+	return grpcapi.Serve(ctx, addr, services...)
 }
 
 type (
 	// Service is a gRPC service that [Serve] can serve.
-	Service = api.Service
+	Service = grpcapi.Service
 	// Services implements the client-facing gRPC services of one node. It validates each request
 	// and passes it to a local replica, or forwards it to the node that can handle it.
-	Services = api.Services
+	Services = grpcapi.Services
 )
 
 // ServicesConfig holds the dependencies and limits of [Services].
@@ -38,7 +38,7 @@ type ServicesConfig struct {
 
 // NewServices creates the gRPC services of a node.
 func NewServices(cfg ServicesConfig) *Services {
-	return api.NewServices(api.ServicesConfig{
+	return grpcapi.NewServices(grpcapi.ServicesConfig{
 		Core:            cfg.Core,
 		Cluster:         cfg.Cluster,
 		Start:           cfg.Start,

@@ -12,15 +12,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 )
 
 // Config holds the console's dependencies. All fields except Version, Schemas and SignOn are required.
 type Config struct {
 	Node             raftcore.NodeID
 	Cluster, Version string
-	Services         *api.Services // the node's gRPC services
-	Gate             *access.Gate  // the ACL authorizer
+	Services         *grpcapi.Services // the node's gRPC services
+	Gate             *access.Gate      // the ACL authorizer
 	// Meta returns the cluster metadata that this node has applied.
 	Meta func() *metadata.State
 	// Alive reports whether a node has been in contact recently.

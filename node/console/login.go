@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 )
 
 // passwordLoginPath has no directory, so that a browser then sends the password to every page.
@@ -41,7 +41,7 @@ func (p *loginPage) toPage(status int) *pageToRender {
 
 // loginPageFor returns the page for a request that has failed to authenticate, and sets its headers.
 func (c *Console) loginPageFor(w http.ResponseWriter, r *http.Request, err error) *pageToRender {
-	credentials := api.Shown{Login: r.Header.Get("Authorization")}
+	credentials := grpcapi.Shown{Login: r.Header.Get("Authorization")}
 	w.Header().Set("WWW-Authenticate", credentials.Challenge())
 	if c.cfg.SignOn == nil {
 		return &pageToRender{

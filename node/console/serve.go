@@ -20,7 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 )
 
 //go:embed static/page.css static/page.js
@@ -212,7 +212,7 @@ func (c *Console) requireDescribeAll(next pageFunc) pageFunc {
 func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := c.authenticate(r)
-		if err != nil && (api.IsRetriable(err) || !c.cfg.Gate.HasCaughtUp()) {
+		if err != nil && (grpcapi.IsRetriable(err) || !c.cfg.Gate.HasCaughtUp()) {
 			w.Header().Set("Refresh", "2") // makes the browser retry
 			http.Error(w, "the node cannot check logins yet, because it is starting", http.StatusServiceUnavailable)
 			return

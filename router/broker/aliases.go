@@ -9,17 +9,17 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/internal/admin"
-	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
-	"github.com/multiraftd/multiraftd/router/internal/health"
-	"github.com/multiraftd/multiraftd/router/internal/inspect"
-	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/request"
-	"github.com/multiraftd/multiraftd/router/internal/transactions"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
+	"github.com/multiraftd/multiraftd/router/broker/consumergroups"
+	"github.com/multiraftd/multiraftd/router/broker/health"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
+	"github.com/multiraftd/multiraftd/router/broker/lag"
+	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/transactions"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// This file exports the names that are defined in the packages under router/internal, which have
+// This file exports the names that are defined in the packages under router/broker, which have
 // their full documentation.
 
 type (

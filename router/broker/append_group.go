@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )

@@ -7,8 +7,8 @@ import (
 	"runtime"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/usage"
+	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/usage"
 )
 
 // codecQueue limits concurrent compression and decompression, because each batch can use a CPU and several

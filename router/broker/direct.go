@@ -7,12 +7,12 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
+	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/logins"
+	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/admin"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/logins"
-	"github.com/multiraftd/multiraftd/router/internal/request"
-	"github.com/multiraftd/multiraftd/router/internal/usage"
 )
 
 // Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to

@@ -3,7 +3,7 @@ package broker
 import (
 	"context"
 
-	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/broker/flow"
 )
 
 // Share tracks the memory that one connection has reserved in a node-wide buffer for requests or

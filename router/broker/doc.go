@@ -1,5 +1,5 @@
 // Package broker is the protocol-neutral core of a node: it appends and fetches records and runs
-// the admin operations. Packages api (gRPC) and kafka are adapters that decode a request, call the
+// the admin operations. Packages grpcapi and kafka are adapters that decode a request, call the
 // broker and map its error. The broker imports neither of them, nor gRPC.
 //
 // A [Broker] groups its operations by concern:
@@ -20,12 +20,11 @@
 //
 // [Direct] presents the same operations to Kafka, whose clients find partition leaders themselves.
 // Requests and results are the multiraft.v1 protobuf messages, used as plain data, because other
-// types would only copy them. Flow control, health checks and consumer lag are in router/internal.
+// types would only copy them. Flow control, health checks and consumer lag are in subpackages.
 //
 // # Layout
 //
-// This package implements appends and fetches. It exports the other operations through aliases of
-// types in router/internal:
+// This package implements appends and fetches. The other operations are in its subpackages:
 //
 //	admin           topics, nodes, placement, users and ACLs
 //	consumergroups  consumer groups
@@ -34,7 +33,7 @@
 //	mirrors         mirrored topics
 //	inspect         node and cluster status
 //
-// All operations build on package request there, which finds the leader, calls local replicas and
+// All operations build on subpackage request, which finds the leader, calls local replicas and
 // converts errors for clients.
 //
 // # Callers' duties

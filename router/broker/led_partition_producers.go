@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 // Producers returns the state of the partition's producers. It includes every producer that has

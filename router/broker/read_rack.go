@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 // isRackAware reports whether the client has specified its rack.

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/request"
-	"github.com/multiraftd/multiraftd/router/internal/sectioncache"
+	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/sectioncache"
 )
 
 // RemoteWaitMax is how long a request waits for the bucket, so that it gets an error that names

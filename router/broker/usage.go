@@ -3,7 +3,7 @@ package broker
 import (
 	"context"
 
-	"github.com/multiraftd/multiraftd/router/internal/usage"
+	"github.com/multiraftd/multiraftd/router/broker/usage"
 )
 
 // AwaitRequestQuota waits until the request quota of the caller in ctx allows another request.

@@ -17,8 +17,8 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/internal/logins"
-	"github.com/multiraftd/multiraftd/router/internal/usage"
+	"github.com/multiraftd/multiraftd/router/broker/logins"
+	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/internal/usage"
+	"github.com/multiraftd/multiraftd/router/broker/usage"
 )
 
 // loginRequestsMax is how many requests can be part of setting up a connection.

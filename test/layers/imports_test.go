@@ -49,11 +49,11 @@ var prohibitions = []prohibition{
 	{"mirror/source", "mirror/... client/...", "mirror/convert mirror/internal/bounded",
 		"the client of the source does not use the cluster that holds the copy"},
 
-	{"router/api", "router/kafka/...", "", "the adapters share only the broker"},
-	{"router/kafka/...", "router/api router/dispatch", "", "the adapters share only the broker"},
-	{"router/broker router/internal/... router/dispatch", "router/api router/kafka/...", "",
+	{"router/grpcapi", "router/kafka/...", "", "the adapters share only the broker"},
+	{"router/kafka/...", "router/grpcapi router/dispatch", "", "the adapters share only the broker"},
+	{"router/broker/... router/dispatch", "router/grpcapi router/kafka/...", "",
 		"the broker knows no protocol"},
-	{"router/dispatch", "router/broker router/internal/...", "", "the Router actor runs in the simulator"},
+	{"router/dispatch", "router/broker/...", "", "the Router actor runs in the simulator"},
 	{kafkaFeatures, kafkaFeatures, "", "features do not import each other"},
 	{"router/...", "transport", "", "only the node connects the router to its peers"},
 

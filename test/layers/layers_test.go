@@ -50,7 +50,7 @@ var dependencyRules = []dependencyRule{
 	// The listed packages under test/ use franz-go as a third-party client.
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
-		allowedImporters: "router/kafka/... proto/consumerprotocol router/internal/offsetrecords " +
+		allowedImporters: "router/kafka/... proto/consumerprotocol router/broker/offsetrecords " +
 			"test/kafka test/kafka/apps/harness test/chaos " +
 			"test/testkit/churn test/testkit/probe test/bench/... test/registry/clients " +
 			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
@@ -64,7 +64,7 @@ var dependencyRules = []dependencyRule{
 		reason: "programs that back up to directories or to S3 must not link the Azure client"},
 	{
 		restrictedImports: "google.golang.org/grpc/...",
-		allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... " +
+		allowedImporters: "proto/... transport/... router router/grpcapi router/outgoing node/... client/... cmd/... " +
 			"test/chaos/flood test/testkit/nodes",
 		reason: "the core and the actors know nothing of RPC",
 	},

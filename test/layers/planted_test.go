@@ -60,7 +60,7 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 		{"a package imports a higher layer", "raftcore/a.go", ours("actors"), "raftcore/a.go: imports actors;"},
 		{"proto imports ours", "proto/x/a.go", ours("raftcore"), "imports raftcore;"},
 		{"transport knows Raft's core", "transport/a.go", ours("raftcore"), "imports raftcore;"},
-		{"the services import transport", "router/api/a.go", ours("transport"), "imports transport;"},
+		{"the services import transport", "router/grpcapi/a.go", ours("transport"), "imports transport;"},
 		{"the client knows the store", "client/a.go", ours("raftcore/store"), "imports raftcore/store;"},
 		{"a machine imports the other",
 			"raftcore/partition/a.go", ours("raftcore/metadata"), "imports raftcore/metadata;"},

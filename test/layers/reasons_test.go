@@ -32,9 +32,9 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 	}
 
 	for _, f := range tree.files {
-		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
+		lists := f.dir == "router/broker/health" || f.dir == "router/broker/lag"
 		isMirror := f.dir == "internal/safety"
-		hasLiterals := isMirror || f.dir == "router/internal/inspect" || f.dir == "actors/controller" ||
+		hasLiterals := isMirror || f.dir == "router/broker/inspect" || f.dir == "actors/controller" ||
 			f.dir == "node/internal/registryapi"
 		if f.isTest || !lists && !hasLiterals {
 			continue

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -550,5 +550,5 @@ func (n *recoveredNode) Gone(peer uint64) { n.routerCore.Gone(peer) }
 func (n *recoveredNode) OnSnapshotChunk(
 	from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
 ) {
-	api.SnapshotChunkReceiver{Core: n.routerCore}.OnSnapshotChunk(from, req, reply)
+	grpcapi.SnapshotChunkReceiver{Core: n.routerCore}.OnSnapshotChunk(from, req, reply)
 }

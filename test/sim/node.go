@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	gates "github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -570,7 +570,7 @@ func (r traceHashingReceiver) OnSnapshotChunk(
 		uint64(len(req.GetData())))
 	r.node.sim.diskSpaceChecker.onSnapshotChunk(r.node, req)
 	r.node.durabilityChecker.failIfProgressLost(r.node.durabilityChecker.copies.CheckRequest(req))
-	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req,
+	grpcapi.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req,
 		func(resp *raftv1.InstallSnapshotResponse, err error) {
 			if r.node.stillRunning(r.incarnation) {
 				r.node.durabilityChecker.checkSnapshotResponse(req, resp, err)

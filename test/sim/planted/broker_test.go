@@ -36,7 +36,7 @@ func TestBrokerTestsFindMutations(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds the broker with all mutations")
 
 	checkTestsFindMutations(t, "broker",
-		"./router/internal/admin", "./router/internal/queues", "./router/internal/mirrors")
+		"./router/broker/admin", "./router/broker/queues", "./router/broker/mirrors")
 }
 
 func TestUnitTestsFindMutations(t *testing.T) {
@@ -57,7 +57,7 @@ var guaranteeTests = map[string][2]string{
 	"truncated-tail-accepted":      {"./raftcore/store/disk", "TestOpenRejectsTruncatedNewestSegment"},
 	"registry-no-reservation":      {"./registry", "TestRecoveryOfUncommittedAppendKeepsIDs"},
 	"registry-single-replica":      {"./node", "TestRegistryReplicasCanBeRaised"},
-	"remote-error-is-final":        {"./router/internal/request", "TestRemoteReadErrorIsRetriable"},
+	"remote-error-is-final":        {"./router/broker/request", "TestRemoteReadErrorIsRetriable"},
 	"seven-replicas-rejected":      {"./router/kafka", "TestProduceToleratesOnlyMinorityDown"},
 	"unknown-change-is-definite":   {"./router/kafka/internal/admin", "TestUnknownChangeHasTimeoutCode"},
 	"unknown-deletion-is-definite": {"./router/kafka", "TestAdminUnknownOutcomeTimesOut"},

@@ -8,5 +8,5 @@
 //
 // The checks use only responses and the nodes' stores, so they continue after a disaster recovery.
 // They see each response on its node, even if the network then loses it. The control flow of
-// fetches and of the dead-letter writer is a model of router/internal/queues, which has goroutines.
+// fetches and of the dead-letter writer is a model of router/broker/queues, which has goroutines.
 package queued

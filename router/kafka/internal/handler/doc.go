@@ -8,6 +8,6 @@
 //   - [CodeOf] and its variants map errors to Kafka's codes. A mapping that only one feature needs
 //     is in that feature's package.
 //   - Each feature lists its administrative requests in an [AuditTable]. Package kafka starts an
-//     [AuditedRequest] for each, and router/internal/audit writes the lines.
+//     [AuditedRequest] for each, and router/broker/audit writes the lines.
 //   - [ValidUTF8] and [RepeatCounter] clean up the fields of decoded requests.
 package handler

@@ -1,0 +1,51 @@
+package grpcapi
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
+	"github.com/multiraftd/multiraftd/router/broker"
+)
+
+// This file has the status queries of the console, whose public Config has only the Services.
+
+// These aliases name the types that the queries return.
+type (
+	Standing = broker.Standing // the status summary of a Raft group
+	Survey   = broker.Survey   // the status of every live node and every Raft group
+)
+
+// Standing returns a status summary of g (leader, offsets and size) from this node's replica.
+func (s *serviceDeps) Standing(g raftcore.GroupID) (Standing, bool) {
+	return s.broker.StatusReporter.RaftGroupSummary(g)
+}
+
+// OldestTransaction returns the open transaction that holds back the last stable offset of this
+// node's replica of g, or nil if there is none.
+func (s *Services) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
+	return s.broker.StatusReporter.OldestTransaction(g)
+}
+
+// TransferReason returns why the leader of g has last changed, as far as this node's replica knows.
+func (s *Services) TransferReason(g raftcore.GroupID) leadership.Reason {
+	return s.broker.StatusReporter.TransferReason(g)
+}
+
+// StandingHere returns the status summary of each replica on this node, ordered by Raft group.
+func (s *serviceDeps) StandingHere() []Standing {
+	return s.broker.StatusReporter.LocalRaftGroupSummaries()
+}
+
+// Survey returns the status of every live node and the status summary of every Raft group. It does
+// not check permissions: the caller must filter what it shows.
+func (s *serviceDeps) Survey(ctx context.Context) *Survey {
+	return s.broker.StatusReporter.QueryAllNodes(withRequestOrigin(ctx))
+}
+
+// Activity returns the offsets and backlogs of each node that responds within a few seconds. It
+// wakes no Raft group. It does not check permissions: the caller must filter what it shows.
+func (s *Services) Activity(ctx context.Context) []*multiraftv1.NodeActivity {
+	return s.broker.StatusReporter.QueryActivity(withRequestOrigin(ctx))
+}
