@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/router/kafka"
 )
 
@@ -16,8 +16,8 @@ import (
 const defaultKafkaConnectionsMax = 4096
 
 func (c *Config) validateKafka(reportProblem func(string, ...any)) {
-	if n := len(c.KafkaAddrs); n > broker.KafkaAddrsMax {
-		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, broker.KafkaAddrsMax)
+	if n := len(c.KafkaAddrs); n > admin.KafkaAddrsMax {
+		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, admin.KafkaAddrsMax)
 	}
 
 	if n := len(c.AdvertiseKafka); n > 0 && n != len(c.KafkaAddrs) {

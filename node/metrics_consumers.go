@@ -1,6 +1,8 @@
 package node
 
-import "github.com/multiraftd/multiraftd/router/broker"
+import (
+	"github.com/multiraftd/multiraftd/router/broker/lag"
+)
 
 // consumerLagSeriesMax limits the (consumer group, topic) pairs that have lag metrics. The pairs are
 // exported in the order of ConsumerLag, which lists running consumer groups first. "mrctl consumer
@@ -10,7 +12,7 @@ const consumerLagSeriesMax = 1000
 var consumerLagLabels = []string{"consumer_group", "topic"}
 
 // consumerLagGauge builds a gauge with one series per consumer group and topic.
-func consumerLagGauge(value func(l *broker.TopicLag) float64) func(*scrapeSnapshot, emitSeriesFunc) {
+func consumerLagGauge(value func(l *lag.TopicLag) float64) func(*scrapeSnapshot, emitSeriesFunc) {
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
 		if s.routingTable == nil {
 			return
@@ -27,7 +29,7 @@ func consumerLagGauge(value func(l *broker.TopicLag) float64) func(*scrapeSnapsh
 //
 //   - The running consumer groups that have series beyond the limit consumerLagSeriesMax.
 //   - The unmeasured parameter: the number of running consumer groups whose lag has not been measured.
-func countGroupsMissingLagMetrics(all []broker.TopicLag, unmeasured int) int {
+func countGroupsMissingLagMetrics(all []lag.TopicLag, unmeasured int) int {
 	last := ""
 	for _, l := range all[min(len(all), consumerLagSeriesMax):] {
 		if l.IsRunning && l.Group != last {

@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/lag"
 )
 
 // The metric consumer_groups_without_lag counts the running consumer groups whose lag is not
 // exported: those beyond the limit on metric series, and those whose lag has not been measured.
 func TestCountGroupsMissingLagMetrics(t *testing.T) {
-	var all []broker.TopicLag
+	var all []lag.TopicLag
 	// Add 5 more (consumer group, topic) pairs than the limit, with two topics per consumer group.
 	for i := range consumerLagSeriesMax + 5 {
-		all = append(all, broker.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2), IsRunning: true})
+		all = append(all, lag.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2), IsRunning: true})
 	}
-	all = append(all, broker.TopicLag{Group: "finished", Topic: "t0"})
+	all = append(all, lag.TopicLag{Group: "finished", Topic: "t0"})
 
 	if n := countGroupsMissingLagMetrics(all[:consumerLagSeriesMax], 0); n != 0 {
 		t.Errorf("countGroupsMissingLagMetrics(within the series limit) = %d, want 0", n)

@@ -15,7 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/health"
+	"github.com/multiraftd/multiraftd/router/broker/lag"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -62,7 +63,7 @@ type scrapeSnapshot struct {
 	racks                       metadata.RackLayout
 	rackDependentRaftGroupCount int
 	rebalanceStatus             rebalance.Status // zero unless this node leads the metadata Raft group
-	queueReport                 broker.QueueReport
+	queueReport                 health.QueueReport
 
 	mirrorStatus *multiraftv1.ListMirrorsResponse // nil unless this node leads the metadata Raft group
 }
@@ -415,21 +416,21 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 		"Highest lag of the consumer group on any partition of the topic, in records, up to the last stable offset. " +
 			"Reported by the consumer group's coordinator.",
 		consumerLagLabels,
-		consumerLagGauge(func(l *broker.TopicLag) float64 { return float64(l.Records) }),
+		consumerLagGauge(func(l *lag.TopicLag) float64 { return float64(l.Records) }),
 	},
 	{
 		"consumer_lag_seconds",
 		"Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet " +
 			"committed; 0 if there is no lag below the last stable offset. Updated every 10 s.",
 		consumerLagLabels,
-		consumerLagGauge(func(l *broker.TopicLag) float64 { return l.Age.Seconds() }),
+		consumerLagGauge(func(l *lag.TopicLag) float64 { return l.Age.Seconds() }),
 	},
 	{"consumer_lag_with_open_transactions_records",
 		"Total lag in records: like multiraft_consumer_lag_records, but up to the high watermark.",
-		consumerLagLabels, consumerLagGauge(func(l *broker.TopicLag) float64 { return float64(l.TotalRecords) })},
+		consumerLagLabels, consumerLagGauge(func(l *lag.TopicLag) float64 { return float64(l.TotalRecords) })},
 	{"consumer_lag_with_open_transactions_seconds",
 		"Total lag in seconds: like multiraft_consumer_lag_seconds, but up to the high watermark.",
-		consumerLagLabels, consumerLagGauge(func(l *broker.TopicLag) float64 { return l.TotalAge.Seconds() })},
+		consumerLagLabels, consumerLagGauge(func(l *lag.TopicLag) float64 { return l.TotalAge.Seconds() })},
 	{
 		"consumer_groups_without_lag",
 		"Running consumer groups (with members, or active in the last 15 minutes) whose multiraft_consumer_lag_* " +

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/health"
 )
 
 // queueSeriesMax limits the pairs of queue and topic that have their own metric series. The first
@@ -60,7 +60,7 @@ type queueTotals struct {
 	lagMillis                          int64
 }
 
-func sumQueuePartitions(report broker.QueueReport) (all []*queueTotals) {
+func sumQueuePartitions(report health.QueueReport) (all []*queueTotals) {
 	var t *queueTotals
 	for _, p := range report.Partitions {
 		if t == nil || t.group != p.Group.GetName() || t.topic != p.GetTopic() {

@@ -8,18 +8,18 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/health"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 func TestQueueGauges(t *testing.T) {
 	s := &scrapeSnapshot{
 		routingTable: &dispatch.Table{},
-		queueReport:  broker.QueueReport{NowMillis: 9000, Warnings: map[string]int{"records_lost": 2, "dead_limit": 0}},
+		queueReport:  health.QueueReport{NowMillis: 9000, Warnings: map[string]int{"records_lost": 2, "dead_limit": 0}},
 	}
 	add := func(name string, p *multiraftv1.QueuePartition) {
 		g := &metadata.ShareGroup{ShareGroup: &metav1.ShareGroup{Name: name}}
-		s.queueReport.Partitions = append(s.queueReport.Partitions, broker.QueuePartition{Group: g, QueuePartition: p})
+		s.queueReport.Partitions = append(s.queueReport.Partitions, health.QueuePartition{Group: g, QueuePartition: p})
 	}
 
 	for _, oldest := range []int64{7500, 8000} {

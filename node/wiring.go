@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/router/kafka"
@@ -139,7 +140,7 @@ func (n *Node) startBroker() {
 		Dial:      n.dialPeerClientAddr,
 	})
 
-	n.broker = broker.New(broker.Config{
+	n.broker = broker.New(request.Config{
 		Backend:                   n.core,
 		RemoteCaller:              forwarder,
 		RemoteReader:              forwarder,

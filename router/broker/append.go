@@ -233,7 +233,7 @@ func (s *Appender) AppendOnce(
 
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
-		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
+		}, func(o request.Origin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
 			if err := s.validator.prepareForForwarding(ctx, it); err != nil {
 				return nil, err
 			}

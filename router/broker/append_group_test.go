@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -19,7 +20,7 @@ func (f *fixture) appendToGroup(g *AppendGroup) *Appending {
 }
 
 func TestAppendGroupReleasesAfterLastResult(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		g := f.broker.Appender.newAppendGroup(time.Time{})
 		first, second := f.appendToGroup(g), f.appendToGroup(g)
 		_, err := g.Append(t.Context(), f.led(), []byte("invalid"), AppendOptions{})
@@ -60,7 +61,7 @@ func TestAppendGroupKeepsAbandonedBatches(t *testing.T) {
 		"node stops":        {func(f *fixture) { f.stop() }, time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				g := f.broker.Appender.newAppendGroup(time.Time{})
 				rejected, abandoned := f.appendToGroup(g), f.appendToGroup(g)
 				g.Send(func() { t.Error("the batches were released, want them kept") })
@@ -83,7 +84,7 @@ func TestAppendGroupKeepsAbandonedBatches(t *testing.T) {
 // An append that waits for capacity must not wait for the unsent appends of its own group.
 func TestAppendGroupSendsBeforeWaiting(t *testing.T) {
 	const oneBatchBytes = 100
-	withFixture(t, Config{NodeInFlightBytesMax: oneBatchBytes}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{NodeInFlightBytesMax: oneBatchBytes}, func(t *testing.T, f *fixture) {
 		deadline := time.Now().Add(time.Second)
 		g := f.broker.Appender.newAppendGroup(deadline)
 		add := func(v string) (*Appending, error) { return g.Append(t.Context(), f.led(), f.batch(v), AppendOptions{}) }

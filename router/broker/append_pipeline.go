@@ -28,7 +28,7 @@ type AppendPipeline struct {
 
 	appender   *Appender
 	ctx        context.Context
-	origin     RequestOrigin
+	origin     request.Origin
 	quotaQueue flow.QuotaQueue // admitted appends that wait for their user's quota
 
 	// These fields describe the request message whose items are being admitted.
@@ -64,24 +64,24 @@ func (p *AppendPipeline) BeginRequest() {
 
 // Route checks that the client may perform an append, and finds the leader of the append's
 // partition.
-func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
+func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (request.Route, error) {
 	s := p.appender
 	if s.deps.CallTracker.DrainStartedCtx.Err() != nil {
-		return Route{}, flow.ErrStopping()
+		return request.Route{}, flow.ErrStopping()
 	}
 
 	g, err := request.RaftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
 	if err != nil {
-		return Route{}, err
+		return request.Route{}, err
 	}
 	if err := request.AuthorizeTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
-		return Route{}, err
+		return request.Route{}, err
 	}
 
 	if id := it.GetTransactionalId(); id != "" {
 		err := s.deps.Config.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
 		if err != nil {
-			return Route{}, err
+			return request.Route{}, err
 		}
 	}
 

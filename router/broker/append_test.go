@@ -14,12 +14,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 func TestAppendReturnsReceipt(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		for _, verdict := range []raftcore.Verdict{raftcore.Accepted, raftcore.Duplicate} {
 			wait := start(f.appendOnce, f.item("a"))
 			f.wantInFlight(1)
@@ -66,7 +67,7 @@ func TestAppendRejectsBeforeProposing(t *testing.T) {
 		}, reason.NoLeader},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				it := f.item("a")
 				tc.change(f, it)
 
@@ -96,7 +97,7 @@ func TestAppendMapsReplicaResult(t *testing.T) {
 		"failed store":     {actors.ProposeResult{Err: store.ErrFailed}, reason.OutcomeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				wait := start(f.appendOnce, f.item("a"))
 				f.reply(tc.result)
 				_, err := wait()
@@ -125,7 +126,7 @@ func TestAppendWithoutReplyIsUnknown(t *testing.T) {
 		"node stops":    {func(f *fixture) { f.stop() }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				began := time.Now()
 				wait := start(f.appendOnce, f.item("a"))
 				tc.event(f)
@@ -141,7 +142,7 @@ func TestAppendWithoutReplyIsUnknown(t *testing.T) {
 }
 
 func TestAppendStaysInFlightAfterTimeout(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 
@@ -159,7 +160,7 @@ func TestAppendStaysInFlightAfterTimeout(t *testing.T) {
 // At an in-flight limit, a gRPC append is rejected. A Kafka append waits, to keep its order.
 func TestAppendBackpressure(t *testing.T) {
 	const oneBatchBytes = 100
-	for name, cfg := range map[string]Config{
+	for name, cfg := range map[string]request.Config{
 		"node":      {NodeInFlightBytesMax: oneBatchBytes},
 		"partition": {PartitionInFlightBytesMax: oneBatchBytes},
 	} {
@@ -187,7 +188,7 @@ func TestAppendBackpressure(t *testing.T) {
 }
 
 func TestAppendPipelineSendsInOrder(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		p := f.broker.Appender.NewPipeline(t.Context())
 		p.BeginRequest()
 

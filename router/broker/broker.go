@@ -27,22 +27,22 @@ import (
 type Broker struct {
 	Appender            *Appender
 	Reader              *Reader
-	ProducerIDAllocator *ProducerIDAllocator
-	TopicAdmin          *TopicAdmin
-	PlacementAdmin      *PlacementAdmin
-	PackAdmin           *PackAdmin
-	NodeAdmin           *NodeAdmin
+	ProducerIDAllocator *transactions.ProducerIDAllocator
+	TopicAdmin          *admin.TopicAdmin
+	PlacementAdmin      *admin.PlacementAdmin
+	PackAdmin           *admin.PackAdmin
+	NodeAdmin           *admin.NodeAdmin
 	RemoteAdmin         *remote.Admin
-	StatusReporter      *StatusReporter
-	ConsumerGroups      *ConsumerGroups
-	TransactionAdmin    *TransactionAdmin
-	AccessAdmin         *AccessAdmin
+	StatusReporter      *inspect.StatusReporter
+	ConsumerGroups      *consumergroups.ConsumerGroups
+	TransactionAdmin    *transactions.TransactionAdmin
+	AccessAdmin         *admin.AccessAdmin
 	Mirrors             *mirrors.Service
 	Queues              *Queues
 	QueueAdmin          *queues.Admin
-	LocalTransactions   *LocalTransactions
+	LocalTransactions   *transactions.LocalTransactions
 
-	TransactionalProducers *TransactionalProducers
+	TransactionalProducers *transactions.TransactionalProducers
 
 	CallTracker    *flow.CallTracker   // requests in progress
 	Admission      *flow.Admission     // appends in flight
@@ -63,7 +63,7 @@ type Broker struct {
 // New returns a broker and starts goroutines that run until Close. They fail proposals that have timed
 // out, measure consumer lag, publish committed offsets, expire the reports about mirrors, and monitor
 // queues and the bucket.
-func New(cfg Config) *Broker {
+func New(cfg request.Config) *Broker {
 	d := request.NewDeps(cfg)
 	codecs := newCodecQueue(d.Usage)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend, codecs: codecs}

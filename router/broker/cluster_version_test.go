@@ -18,7 +18,7 @@ import (
 // While the metadata has no cluster version, a command is proposed only after the version has been
 // committed. If that fails, the caller gets a retriable error.
 func TestCommandFollowsClusterVersion(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.table = dispatch.NewTable(metadata.EmptyState(), f.metadataReplica)
 		propose := func(c *metav1.Command) (raftcore.Outcome, error) {
 			return f.broker.deps.Proposer.ProposeCommand(t.Context(), f.metadataReplica, c)
@@ -55,7 +55,7 @@ func TestCommandFollowsClusterVersion(t *testing.T) {
 
 // The fixture's nodes support only version 11.
 func TestNeedsUpgradeAsksForUpgradeOfNodes(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		err := request.NeedsUpgrade(f.fakeBackend, "the feature", raftcore.Feature(raftcore.Version12))
 		wantReason(t, err, reason.UpgradeIncomplete)
 

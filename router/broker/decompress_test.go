@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestDecompressionCountsAsRequestTime(t *testing.T) {
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
-		b := newBroker(t, Config{})
+		b := newBroker(t, request.Config{})
 		ctx := access.ContextWithCaller(t.Context(), access.Caller{User: "ada"})
 		_, err := b.Reader.codecs.decompress(ctx, nil, func([]byte, int) ([]byte, error) {
 			testkit.AdvanceClock(t, 300*time.Millisecond)

@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/transactions"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -22,7 +23,7 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 	}
 
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.deps.Routes.FindLeader(t, g, RequestOrigin{NoForward: true})
+	to, err := d.deps.Routes.FindLeader(t, g, request.Origin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
@@ -85,4 +86,4 @@ func (d *Direct) Coordinates(group string) bool {
 }
 
 // Transactions returns the transaction coordinators of this node.
-func (d *Direct) Transactions() *LocalTransactions { return d.broker.LocalTransactions }
+func (d *Direct) Transactions() *transactions.LocalTransactions { return d.broker.LocalTransactions }

@@ -47,8 +47,8 @@
 //
 // # Errors
 //
-// A failed operation returns a reason.Error. [ClassifyError] is the only place that classifies the
-// errors of replicas, the store and the metadata state machine.
+// A failed operation returns a reason.Error. request.ClassifyError is the only place that classifies
+// the errors of replicas, the store and the metadata state machine.
 //
 // Every request ends with success, a definite error, or OUTCOME_UNKNOWN. A replica completes every
 // request that it receives, but a panic can leave requests in its mailbox. A periodic sweep
@@ -62,7 +62,7 @@
 //
 // # Forwarding
 //
-// A request that another node must serve goes to that node through [RemoteCaller], over at most two
-// hops. The request's [RequestOrigin] travels in its context. Appends and fetches through Direct
-// are never forwarded.
+// A request that another node must serve goes to that node through request.RemoteCaller, over at
+// most two hops. Its request.Origin travels in its context. Appends and fetches through Direct are
+// never forwarded.
 package broker

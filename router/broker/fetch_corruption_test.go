@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
@@ -33,7 +34,7 @@ func TestReadReportsMismatchOfIndexAndLog(t *testing.T) {
 		"wrong entry":   func(b *store.Batch, keys, values [][]byte) { b.Set(keys[len(keys)-2], values[len(keys)-1]) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				f.storeBatch(f.batch("a", "b"))
 				f.storeRecords("c")
 

@@ -39,7 +39,7 @@ func (s *fakeSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, rese
 	return nil
 }
 
-func (s *fakeSink) Relay(_ context.Context, n raftcore.NodeID, o RequestOrigin, req *multiraftv1.ReadRequest) error {
+func (s *fakeSink) Relay(_ context.Context, n raftcore.NodeID, o request.Origin, req *multiraftv1.ReadRequest) error {
 	s.relayed = remoteCall{n, o, req}
 	return nil
 }
@@ -74,7 +74,7 @@ func valuesOf(t *testing.T, batches [][]byte) (values string) {
 }
 
 func TestFetchReturnsBatchesAndBounds(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeBatch(f.batch("a", "b"))
 		f.storeRecords("c", "d")
 
@@ -102,7 +102,7 @@ func TestFetchReturnsBatchesAndBounds(t *testing.T) {
 
 // A deposed leader may lack acknowledged records, so it must not report the end of its own log.
 func TestEndOffsetNeedsConfirmedLeader(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		offsets, err := f.led().CurrentOffsets(t.Context())
 		if err != nil || offsets.HighWatermark != 1 {
@@ -120,7 +120,7 @@ func TestEndOffsetNeedsConfirmedLeader(t *testing.T) {
 
 // A consumer resets its position after OFFSET_OUT_OF_RANGE, so only a confirmed leader may return it.
 func TestFetchConfirmsOffsetOutOfRange(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		_, err := f.led().Read(t.Context(), 2, 1000)
 		wantReason(t, err, reason.OffsetOutOfRange)
@@ -136,7 +136,7 @@ func TestFetchConfirmsOffsetOutOfRange(t *testing.T) {
 }
 
 func TestFetchFailsUntilLeaderIsReady(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		f.replica.Board.Load().Term++
 
@@ -146,7 +146,7 @@ func TestFetchFailsUntilLeaderIsReady(t *testing.T) {
 }
 
 func TestFetchFindsDivergence(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a", "b")
 		f.replica.Board.Load().Term++
 		f.replica.Board.Load().AppliedTerm++
@@ -165,7 +165,7 @@ func TestFetchFindsDivergence(t *testing.T) {
 }
 
 func TestFetchFromFollower(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		f.setLeader(2)
 
@@ -190,7 +190,7 @@ func TestFetchFromFollower(t *testing.T) {
 }
 
 func TestReadSelectsRange(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a", "b")
 		<-time.After(time.Second)
 		f.storeRecords("c")
@@ -213,7 +213,7 @@ func TestReadSelectsRange(t *testing.T) {
 }
 
 func TestReadFollowsUntilReplicaFails(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		req := f.readFrom(0)
 		req.Follow = true
@@ -241,7 +241,7 @@ func TestReadFollowsUntilReplicaFails(t *testing.T) {
 
 // A lagging follower must fail a read, instead of presenting the end of its log as the partition's.
 func TestReadOnFollowerUsesLeaderEnd(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
 		f.setLeader(2)
 		f.remote.response = &multiraftv1.DescribeResponse{Partitions: []*multiraftv1.PartitionInfo{{HighWatermark: 2}}}
@@ -259,7 +259,7 @@ func TestReadOnFollowerUsesLeaderEnd(t *testing.T) {
 }
 
 func TestReadRelaysFromFailedReplica(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.failReplica()
 		req := f.readFrom(3)
 		req.MaxBytes = readBytesMax

@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -34,7 +35,7 @@ const (
 // fakeBackend is node 1 of three nodes that share one partition. It runs no actors and no Raft: a
 // test sets the replica's status, fills its store, and replies to its proposals.
 type fakeBackend struct {
-	Backend
+	request.Backend
 	table   *dispatch.Table
 	kv      *store.MemKV
 	machine *partition.StateMachine
@@ -77,7 +78,7 @@ func (b *fakeBackend) Dispatch(items ...dispatch.Routed) {
 
 type remoteCall struct {
 	node   raftcore.NodeID
-	origin RequestOrigin
+	origin request.Origin
 	req    proto.Message
 }
 
@@ -89,7 +90,7 @@ type fakeRemote struct {
 }
 
 func (r *fakeRemote) Call(
-	_ context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any,
+	_ context.Context, n raftcore.NodeID, o request.Origin, onLoss reason.Reason, req proto.Message, resp any,
 ) error {
 	r.calls = append(r.calls, remoteCall{n, o, req})
 	if r.response == nil {
@@ -118,7 +119,7 @@ type fixture struct {
 }
 
 // withFixture runs test on the fake clock. It fills in the dependencies and size limits of cfg.
-func withFixture(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
+func withFixture(t *testing.T, cfg request.Config, test func(*testing.T, *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, fakeBackend: &fakeBackend{
 			kv:        store.NewMem(),

@@ -51,7 +51,7 @@ func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID
 
 // lookupHealthyNode returns a node's metadata. It returns nil if the node is unknown, or is another
 // node that is stopping or was recently unreachable.
-func lookupHealthyNode(b Backend, id raftcore.NodeID) *metav1.Node {
+func lookupHealthyNode(b request.Backend, id raftcore.NodeID) *metav1.Node {
 	if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().IsStable(id)) {
 		return n
 	}

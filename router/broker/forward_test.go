@@ -18,19 +18,19 @@ import (
 
 func TestRouteFindsNextHop(t *testing.T) {
 	follow := func(f *fixture) { f.setLeader(3) }
-	noForward := RequestOrigin{NoForward: true}
+	noForward := request.Origin{NoForward: true}
 
 	for name, tc := range map[string]struct {
 		setUp       func(*fixture)
-		origin      RequestOrigin
+		origin      request.Origin
 		unreachable []raftcore.NodeID
 		wantNode    raftcore.NodeID // 0 for the local replica
 		wantErr     reason.Reason
 	}{
 		"leader":      {setUp: func(*fixture) {}, origin: noForward},
 		"follower":    {setUp: follow, wantNode: 3},
-		"last hop":    {setUp: follow, origin: RequestOrigin{ForwardedHops: 1}, wantNode: 3},
-		"no hop left": {setUp: follow, origin: RequestOrigin{ForwardedHops: 2}, wantErr: reason.NotLeader},
+		"last hop":    {setUp: follow, origin: request.Origin{ForwardedHops: 1}, wantNode: 3},
+		"no hop left": {setUp: follow, origin: request.Origin{ForwardedHops: 2}, wantErr: reason.NotLeader},
 		"no forward":  {setUp: follow, origin: noForward, wantErr: reason.NotLeader},
 		"election":    {setUp: func(f *fixture) { f.setLeader(0) }, wantErr: reason.NoLeader},
 		"starting":    {setUp: func(f *fixture) { f.replica.Board = new(actors.Board) }, wantErr: reason.NoLeader},
@@ -43,11 +43,11 @@ func TestRouteFindsNextHop(t *testing.T) {
 		"no replica":         {setUp: (*fixture).removeReplica, unreachable: []raftcore.NodeID{3}, wantNode: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 				f.remote.unreachable = tc.unreachable
 				tc.setUp(f)
 
-				p := f.broker.Appender.NewPipeline(WithOrigin(t.Context(), tc.origin))
+				p := f.broker.Appender.NewPipeline(request.WithOrigin(t.Context(), tc.origin))
 				p.BeginRequest()
 				got, err := p.Route(f.item("a"))
 				if tc.wantErr != reason.Unspecified {
@@ -55,7 +55,7 @@ func TestRouteFindsNextHop(t *testing.T) {
 					return
 				}
 
-				want := Route{RemoteNode: tc.wantNode}
+				want := request.Route{RemoteNode: tc.wantNode}
 				if tc.wantNode == 0 {
 					want.LocalReplica = f.replica
 				}
@@ -68,26 +68,26 @@ func TestRouteFindsNextHop(t *testing.T) {
 }
 
 func TestRouteNamesLeaderToKafkaClient(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.setLeader(2)
 		_, err := f.broker.NewDirect(1<<20).Led(testTopic, 0)
 		wantReason(t, err, reason.NotLeader)
 
-		if got := ClassifyError(err, f.table.Meta).Metadata; got["leader_id"] != "2" || got["leader_addr"] != "node2" {
+		if got := request.ClassifyError(err, f.table.Meta).Metadata; got["leader_id"] != "2" || got["leader_addr"] != "node2" {
 			t.Errorf("Led() returned the error metadata %v, want the ID and address of node 2", got)
 		}
 	})
 }
 
 func TestForwardSendsRecordsAsBatch(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.setLeader(2)
 		f.remote.response = new(multiraftv1.AppendOnceResponse)
 
 		list := &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte("a")}, {Value: []byte("b")}}}
 		it := &multiraftv1.AppendItem{TopicId: f.topicID, Content: &multiraftv1.AppendItem_Records{Records: list}}
-		origin := RequestOrigin{ForwardedHops: 1}
-		_, err := f.broker.Appender.AppendOnce(WithOrigin(t.Context(), origin),
+		origin := request.Origin{ForwardedHops: 1}
+		_, err := f.broker.Appender.AppendOnce(request.WithOrigin(t.Context(), origin),
 			&multiraftv1.AppendOnceRequest{Item: it})
 		must(t, err)
 
@@ -99,7 +99,7 @@ func TestForwardSendsRecordsAsBatch(t *testing.T) {
 }
 
 func TestForwardFollowsNewLeader(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.remote.response = &multiraftv1.AppendOnceResponse{Receipt: &multiraftv1.Receipt{FirstOffset: 5}}
 		wait := start(f.appendOnce, f.item("a"))
 		f.setLeader(3)
@@ -114,7 +114,7 @@ func TestForwardFollowsNewLeader(t *testing.T) {
 }
 
 func TestForwardStopsAfterThreeAttempts(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		wait := start(f.appendOnce, f.item("a"))
 		for range 3 {
 			f.reply(actors.ProposeResult{Err: &actors.NotLeaderError{Leader: 3}})
@@ -127,7 +127,7 @@ func TestForwardStopsAfterThreeAttempts(t *testing.T) {
 
 // After a lost connection, an append may have been stored. A read is always safe to retry.
 func TestForwardReportsLostConnection(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.setLeader(2)
 		_, err := f.appendOnce(f.item("a"))
 		wantReason(t, err, reason.OutcomeUnknown)
@@ -141,7 +141,7 @@ func TestForwardReportsLostConnection(t *testing.T) {
 // Once a step of an operation has taken effect, a leader change must not repeat the operation or
 // give it a definite error. Housekeeping steps do not count.
 func TestRouteReportsPartialEffect(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		d := f.broker.deps
 		run := func(isHousekeeping bool) (*struct{}, error) {
 			return request.RunAtLeader(t.Context(), d.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -26,7 +27,7 @@ const testElectionTimeout = time.Second
 
 // emptyBackend is a fake Backend for a node that has no replicas and no metadata.
 type emptyBackend struct {
-	Backend
+	request.Backend
 	table *dispatch.Table
 }
 
@@ -35,7 +36,7 @@ func (emptyBackend) Node() raftcore.NodeID { return 1 }
 func (c emptyBackend) Table() *dispatch.Table { return c.table }
 
 // newBroker returns a broker that has no replicas and no metadata.
-func newBroker(t *testing.T, cfg Config) *Broker {
+func newBroker(t *testing.T, cfg request.Config) *Broker {
 	cfg.Backend = emptyBackend{table: dispatch.NewTables().Load()}
 	cfg.ElectionTimeout = testElectionTimeout
 	cfg.Quotas = access.NewQuotas(func() *metadata.State { return cfg.Backend.Table().Meta }, time.Now,

@@ -107,7 +107,7 @@ func (s callbackSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing
 }
 
 func (s callbackSink) Relay(
-	ctx context.Context, n raftcore.NodeID, o RequestOrigin, req *multiraftv1.ReadRequest,
+	ctx context.Context, n raftcore.NodeID, o request.Origin, req *multiraftv1.ReadRequest,
 ) error {
 	return s.remote.Read(ctx, n, o, req, s.visit)
 }

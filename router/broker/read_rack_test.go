@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -61,7 +62,7 @@ func TestNearestReplicaNode(t *testing.T) {
 // specifies its rack.
 func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
-	reader := newBroker(t, Config{}).Reader
+	reader := newBroker(t, request.Config{}).Reader
 	replica := &dispatch.Hosted{Board: new(actors.Board)}
 	replica.Board.Fail(2, 1, 1, "broken")
 

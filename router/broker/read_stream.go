@@ -46,7 +46,7 @@ type ReadSink interface {
 	// Flush waits until the client has received all responses that still occupy buffer space.
 	Flush() error
 	// Relay forwards the read to node n and copies that node's responses to the client.
-	Relay(ctx context.Context, n raftcore.NodeID, o RequestOrigin, req *multiraftv1.ReadRequest) error
+	Relay(ctx context.Context, n raftcore.NodeID, o request.Origin, req *multiraftv1.ReadRequest) error
 }
 
 // Read streams the committed records of one partition to out. The caller must have registered the
@@ -490,7 +490,7 @@ func (s *Reader) fetchLeaderLogBounds(
 			}
 			return all[0], nil
 		},
-		func(o RequestOrigin, n raftcore.NodeID) (request.LogBounds, error) {
+		func(o request.Origin, n raftcore.NodeID) (request.LogBounds, error) {
 			resp, err := request.ForwardToNode[multiraftv1.DescribeResponse](ctx, s.deps.Routes, o, n,
 				request.ConnLostSafeToRetry,
 				&multiraftv1.DescribeRequest{

@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -34,7 +35,7 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 
 func TestReadFailsOnUnusableReplica(t *testing.T) {
 	t.Parallel()
-	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, highWatermarkAtStart: 5}
+	r := &readCursor{reader: newBroker(t, request.Config{}).Reader, replica: &dispatch.Hosted{}, highWatermarkAtStart: 5}
 	for name, tc := range map[string]struct {
 		offset             raftcore.Offset
 		st                 actors.Status
@@ -66,7 +67,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{
-		reader:                  newBroker(t, Config{}).Reader,
+		reader:                  newBroker(t, request.Config{}).Reader,
 		replica:                 &dispatch.Hosted{},
 		lastStableOffsetAtStart: 3,
 		highWatermarkAtStart:    5,
@@ -116,13 +117,13 @@ func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 }
 
 func TestLogBoundsFailForUnknownRaftGroup(t *testing.T) {
-	_, err := newBroker(t, Config{}).Reader.fetchLeaderLogBounds(t.Context(), 99, nil, 0)
+	_, err := newBroker(t, request.Config{}).Reader.fetchLeaderLogBounds(t.Context(), 99, nil, 0)
 	wantReason(t, err, reason.NotLeader)
 }
 
 // This fails to compile if the fields of Standing change. They must not change, because external
 // programs may use struct literals without field names.
-var _ Standing = struct {
+var _ inspect.Standing = struct {
 	Group             raftcore.GroupID
 	Leader            raftcore.NodeID
 	Start, End, Bytes int64

@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 func TestSlowReadEndsWhenCallsWaitForResponseBuffer(t *testing.T) {
-	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		held := f.broker.NewBufferReservation(t.Context())
 		must(t, held.Take(t.Context(), f.broker.ResponseBuffer.HostBytesMax()))
 

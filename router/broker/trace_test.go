@@ -7,6 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 // fakeTracer samples every span that has a parent. It samples root spans only if sampleRoots is
@@ -26,7 +27,7 @@ func (s *fakeTracer) Start(name string, parent trace.Context) *trace.Span {
 }
 
 func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
-	s := newBroker(t, Config{Tracer: &fakeTracer{}}).Appender
+	s := newBroker(t, request.Config{Tracer: &fakeTracer{}}).Appender
 	it := &multiraftv1.AppendItem{TopicId: 1, Content: &multiraftv1.AppendItem_Batch{Batch: make([]byte, 1024)}}
 	if per := testing.AllocsPerRun(100, func() {
 		if s.deps.Proposer.StartDispatchSpan(s.StartSpan(it)) != nil || s.startBatchSpan(it, it.GetBatch()) != nil {
@@ -81,7 +82,7 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 		for _, encoded := range []bool{true, false} {
 			it := &multiraftv1.AppendItem{TopicId: 1, Traceparent: c.own}
 			setItemRecords(t, it, c.records, encoded)
-			s := newBroker(t, Config{Tracer: &fakeTracer{}, TraceFromRecordHeaders: c.headers}).Appender
+			s := newBroker(t, request.Config{Tracer: &fakeTracer{}, TraceFromRecordHeaders: c.headers}).Appender
 			span := s.StartSpan(it)
 			if (span != nil) != c.sampled {
 				t.Errorf("%s, encoded %v: StartSpan() sampled = %v, want %v", c.name, encoded, span != nil, c.sampled)

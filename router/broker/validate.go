@@ -12,14 +12,15 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // batchValidator checks record batches against the limits of the node and the topic.
 type batchValidator struct {
-	cfg     *Config
-	backend Backend
+	cfg     *request.Config
+	backend request.Backend
 	codecs  *codecQueue
 }
 

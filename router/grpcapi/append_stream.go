@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -51,7 +52,7 @@ type appendStream struct {
 	service           *logService
 	grpcStream        appendServerStream
 	ctx               context.Context // canceled when the handler returns
-	requestOrigin     broker.RequestOrigin
+	requestOrigin     request.Origin
 	bufferReservation *flow.BufferReservation
 	decodePermit      *decodePermit
 	unsent            []*flow.Proposal // admitted items of the current request; only readLoop uses it
@@ -117,7 +118,7 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 		service:           s,
 		grpcStream:        rpc,
 		ctx:               ctx,
-		requestOrigin:     broker.OriginFromContext(ctx),
+		requestOrigin:     request.OriginFromContext(ctx),
 		bufferReservation: s.broker.NewBufferReservation(ctx),
 		decodePermit:      s.decodeLimiter.registerStream(guard.ClientHost(ctx)),
 		wakeWriter:        make(chan struct{}, 1),

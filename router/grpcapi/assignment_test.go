@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -18,11 +19,11 @@ func TestAssignmentConcurrentOneWins(t *testing.T) {
 		ctx := testkit.Context(t)
 		c := newCluster(t, 2)
 		brokers := []*broker.Direct{c.nodes[1].direct(), c.nodes[2].direct()}
-		onOwnNode := func(d *broker.Direct) broker.Assignments {
-			return broker.Assignments{{Nodes: []uint64{d.Node()}}}
+		onOwnNode := func(d *broker.Direct) admin.Assignments {
+			return admin.Assignments{{Nodes: []uint64{d.Node()}}}
 		}
 
-		spec := broker.TopicSpec{Name: "grown", Partitions: 1, ReplicationFactor: 1}
+		spec := admin.TopicSpec{Name: "grown", Partitions: 1, ReplicationFactor: 1}
 		_, err := brokers[0].CreateTopicFromSpec(ctx, spec)
 		must(t, err)
 		topic, err := brokers[0].Topic("grown")

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -156,7 +156,7 @@ func toGRPCStatusError(err error) error {
 
 // toRPCError classifies any error, including those of replicas, and gives it a gRPC status.
 func (s *serviceDeps) toRPCError(err error) *rpcError {
-	return rpcErrorFromBroker(broker.ClassifyError(err, s.cfg.Core.Table().Meta))
+	return rpcErrorFromBroker(request.ClassifyError(err, s.cfg.Core.Table().Meta))
 }
 
 // toRPCErrorOrNil is like toRPCError, but returns nil if err is nil.

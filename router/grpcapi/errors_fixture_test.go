@@ -8,8 +8,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -91,7 +91,7 @@ func (r *rpcErrorFixture) addReplicaErrorCases(rpc string, call func() error, ex
 // reject an RPC.
 func (r *rpcErrorFixture) addMetadataErrorCases(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.addCase(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason,
+		r.addCase(rpc, request.ClassifyError(err, metadata.EmptyState()).Reason,
 			r.withRejection(fmt.Errorf("%w: planted", err), call))
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -75,7 +75,7 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 }
 
 func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
-	f := rpcErrorFromBroker(broker.ClassifyError(errors.New("odd"), metadata.EmptyState()))
+	f := rpcErrorFromBroker(request.ClassifyError(errors.New("odd"), metadata.EmptyState()))
 	if f.reason != reason.Unspecified || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("RPC error for an unclassified error = %+v, want no reason, code Unknown and message \"odd\"", f)
 	}
@@ -96,7 +96,7 @@ func TestRemoteErrorReachesClientUnchanged(t *testing.T) {
 	} {
 		want := rpcErrorFromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toBrokerError(err), err} {
-			got := rpcErrorFromBroker(broker.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto()
+			got := rpcErrorFromBroker(request.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto()
 			if !proto.Equal(got, want) {
 				t.Errorf("status of a relayed remote error = %v, want %v", got, want)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/broker/rpcs"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -53,7 +54,7 @@ var methodByRequestType = func() map[protoreflect.FullName]string {
 func (r *Forwarder) Call(
 	ctx context.Context,
 	n raftcore.NodeID,
-	o broker.RequestOrigin,
+	o request.Origin,
 	connLostReason reason.Reason,
 	req proto.Message,
 	resp any,
@@ -65,7 +66,7 @@ func (r *Forwarder) Call(
 
 // Read reads a partition at node n for this node's own use, and passes each response to visit.
 func (r *Forwarder) Read(
-	ctx context.Context, n raftcore.NodeID, o broker.RequestOrigin, req *multiraftv1.ReadRequest,
+	ctx context.Context, n raftcore.NodeID, o request.Origin, req *multiraftv1.ReadRequest,
 	visit func(*multiraftv1.ReadResponse) error,
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -94,22 +95,22 @@ func (r *Forwarder) LastConnectFailed(n raftcore.NodeID) bool { return r.conns.i
 // withRequestOrigin copies a gRPC call's forwarding metadata into the context, for the broker to
 // read: how often the call has been forwarded, and whether forwarding is forbidden.
 func withRequestOrigin(ctx context.Context) context.Context {
-	return broker.WithOrigin(ctx, requestOriginOf(ctx))
+	return request.WithOrigin(ctx, requestOriginOf(ctx))
 }
 
 // requestOriginOf reads the hop count and the no-forward flag from a call's metadata. A malformed
 // hop count is treated as the maximum, so the call is not forwarded again.
-func requestOriginOf(ctx context.Context) broker.RequestOrigin {
+func requestOriginOf(ctx context.Context) request.Origin {
 	md, ok := metadata.FromIncomingContext(ctx)
 	if !ok {
-		return broker.RequestOrigin{}
+		return request.Origin{}
 	}
 
-	var o broker.RequestOrigin
+	var o request.Origin
 	if v := md.Get(hopCountKey); len(v) > 0 {
 		n, err := strconv.ParseUint(v[0], 10, 8)
 		if err != nil {
-			n = broker.ForwardHopsMax
+			n = request.ForwardHopsMax
 		}
 		o.ForwardedHops = int(n)
 	}
@@ -123,7 +124,7 @@ func requestOriginOf(ctx context.Context) broker.RequestOrigin {
 // outgoingContext returns the context for forwarding a call to another node. It always includes
 // this node's cluster ID, because a node of another cluster may have taken over the destination
 // address.
-func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin) context.Context {
+func (r *Forwarder) outgoingContext(ctx context.Context, o request.Origin) context.Context {
 	md := metadata.Pairs(hopCountKey, strconv.Itoa(o.ForwardedHops+1), clusterIDMetadataKey, r.cfg.Cluster)
 	// Forward the original client's identity. If the caller is a node, no identity is needed,
 	// because nodes have every permission.
@@ -143,7 +144,7 @@ func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 		md.Set(authorizationKey, r.cfg.Login)
 	}
 
-	if span := broker.SpanFromContext(ctx); span != nil {
+	if span := request.SpanFromContext(ctx); span != nil {
 		md.Set(broker.TraceparentKey, span.At().Traceparent())
 	}
 	return metadata.NewOutgoingContext(ctx, md)
@@ -152,7 +153,7 @@ func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 // callNode connects to node n and runs call. Any error that it returns is an *rpcError.
 func (r *Forwarder) callNode(
 	ctx context.Context,
-	o broker.RequestOrigin,
+	o request.Origin,
 	n raftcore.NodeID,
 	connLostReason reason.Reason,
 	call func(context.Context, *grpc.ClientConn) error,

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 func TestForwardIdentifiesOriginalCaller(t *testing.T) {
@@ -27,7 +27,7 @@ func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 			ctx = access.ContextWithCaller(ctx, *tt.who)
 		}
 
-		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, broker.RequestOrigin{}))
+		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, request.Origin{}))
 		caller, login := "", ""
 		for _, v := range md.Get(originalCallerKey) {
 			caller = v

@@ -10,7 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/transactions"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -202,7 +202,7 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 		must(t, err)
 
 		first := resp.GetProducerId()
-		for want := first + 1; want <= first+broker.ProducerIDsPerRange; want++ {
+		for want := first + 1; want <= first+transactions.ProducerIDsPerRange; want++ {
 			resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 			must(t, err)
 			if resp.GetProducerId() != want || resp.GetEpoch() != 0 {
@@ -211,7 +211,7 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 		}
 
 		next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
-		want := first + 2*broker.ProducerIDsPerRange
+		want := first + 2*transactions.ProducerIDsPerRange
 		testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= want })
 		if got := next(); got != want {
 			t.Fatalf("next unallocated producer ID after two ranges = %d, want %d", got, want)

@@ -5,6 +5,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 )
 
 // logService has the handwritten handlers of LogService. Its two streaming RPCs are in
@@ -23,7 +24,7 @@ func (s *logService) AppendOnce(
 	}
 	defer s.broker.CallTracker.EndCall()
 
-	ctx, cancel := broker.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	ctx, span := s.traceAppendOnce(ctx, req.GetItem())

@@ -11,7 +11,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -86,7 +86,7 @@ func (p *Peers) callLocalReplica(
 	}
 	defer p.deps.broker.CallTracker.EndCall()
 
-	ctx, cancel := broker.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	answer := make(raftRPCReplyChan, 1)

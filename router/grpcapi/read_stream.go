@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -182,7 +183,7 @@ func (o *readSink) Flush() error {
 
 // Relay implements broker.ReadSink.
 func (o *readSink) Relay(
-	ctx context.Context, n raftcore.NodeID, origin broker.RequestOrigin, req *multiraftv1.ReadRequest,
+	ctx context.Context, n raftcore.NodeID, origin request.Origin, req *multiraftv1.ReadRequest,
 ) error {
 	o.blockedSendTimeout = relaySendTimeout
 	return toBrokerError(o.forwarder.callNode(ctx, origin, n, reason.NoLeader,

@@ -11,13 +11,14 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 // Backend is the subset of dispatch.Core that the services depend on.
-type Backend broker.Backend
+type Backend request.Backend
 
 // Config holds the settings of the gRPC adapter. ServicesConfig documents the fields.
 type Config struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -108,7 +109,7 @@ func NewServices(cfg ServicesConfig) *Services {
 		Counters: cfg.Counters, Logger: cfg.Logger, Gate: cfg.Gate, Passwords: cfg.Passwords, Tracing: cfg.Tracing,
 		Login: cfg.Login, TLS: cfg.TLS, Proven: cfg.Proven, Dial: cfg.Dial,
 	})
-	b := broker.New(broker.Config{
+	b := broker.New(request.Config{
 		Backend:                   cfg.Core,
 		RemoteCaller:              forwarder,
 		RemoteReader:              forwarder,

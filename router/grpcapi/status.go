@@ -6,15 +6,15 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
 // This file has the status queries of the console, whose public Config has only the Services.
 
 // These aliases name the types that the queries return.
 type (
-	Standing = broker.Standing // the status summary of a Raft group
-	Survey   = broker.Survey   // the status of every live node and every Raft group
+	Standing = inspect.Standing // the status summary of a Raft group
+	Survey   = inspect.Survey   // the status of every live node and every Raft group
 )
 
 // Standing returns a status summary of g (leader, offsets and size) from this node's replica.

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -65,7 +66,7 @@ func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.Append
 
 	// Make this span the parent of the spans on any node that the item is forwarded to.
 	it.Traceparent = span.At().Traceparent()
-	return broker.WithSpan(ctx, span), span
+	return request.WithSpan(ctx, span), span
 }
 
 // TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
@@ -87,7 +88,7 @@ func traceCall(
 	ctx context.Context, span *trace.Span, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
 	setRPCSpanAttrs(span, info.FullMethod)
-	resp, err := handler(broker.WithSpan(ctx, span), req)
+	resp, err := handler(request.WithSpan(ctx, span), req)
 	endCallSpan(span, err)
 	return resp, err
 }
@@ -227,7 +228,7 @@ func (pi *pendingAppendItem) traceForward(n raftcore.NodeID, it *multiraftv1.App
 
 // Spans collects the spans of a trace from all live nodes. The caller must check permissions first.
 func (s *Services) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
-	ctx, cancel := context.WithTimeout(access.ContextWithoutCaller(ctx), broker.StatusTimeout)
+	ctx, cancel := context.WithTimeout(access.ContextWithoutCaller(ctx), request.StatusTimeout)
 	defer cancel()
 
 	var mu sync.Mutex

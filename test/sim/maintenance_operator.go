@@ -5,7 +5,8 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
 // runOperator takes out as many nodes as one of the three commands approves. The decisions are made
@@ -53,7 +54,7 @@ func (sc *maintenanceScenario) stopApprovedNodes() {
 			return // checkAllRaftGroupsCommit reports it
 		}
 
-		in := broker.NewClusterViewInput(sim.leaderOf(raftcore.MetadataGroup).routerCore)
+		in := inspect.NewClusterViewInput(sim.leaderOf(raftcore.MetadataGroup).routerCore)
 		in.StatusByNode = map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}
 		for _, n := range sim.nodes {
 			if n.up {
@@ -62,7 +63,7 @@ func (sc *maintenanceScenario) stopApprovedNodes() {
 		}
 
 		n := sim.nodes[i]
-		reasons := broker.NewClusterView(in).ReasonsNotToStopNode(raftcore.NodeID(n.id))
+		reasons := inspect.NewClusterView(in).ReasonsNotToStopNode(raftcore.NodeID(n.id))
 		sc.recordVerdict("can-stop", n, len(reasons) == 0)
 		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, electionTimeout/2))
 	}
@@ -78,7 +79,7 @@ func (sc *maintenanceScenario) removeApprovedNodes(nodes ...*node) {
 
 	for _, n := range nodes {
 		remove := &metav1.RemoveNode{NodeId: n.id, Forget: true}
-		if broker.CheckNodeRemoval(leader.routerCore, remove) != nil {
+		if admin.CheckNodeRemoval(leader.routerCore, remove) != nil {
 			sc.recordVerdict("remove", n, false)
 			continue
 		}
@@ -106,7 +107,7 @@ func (sc *maintenanceScenario) drainAndStopNode(n *node) {
 
 		leader := sim.leaderOf(raftcore.MetadataGroup)
 		return leader != nil &&
-			broker.DrainProgress(leader.routerCore, raftcore.NodeID(n.id), n.statusResponse()).GetDone()
+			admin.DrainProgress(leader.routerCore, raftcore.NodeID(n.id), n.statusResponse()).GetDone()
 	})
 	sc.recordVerdict("drain", n, done)
 }
@@ -117,10 +118,10 @@ func (n *node) statusResponse() *multiraftv1.NodeStatusResponse {
 		return nil
 	}
 
-	resp := &multiraftv1.NodeStatusResponse{NodeId: n.id, DiskSpace: broker.DiskSpaceToAPI(n.diskSpace.Level())}
+	resp := &multiraftv1.NodeStatusResponse{NodeId: n.id, DiskSpace: inspect.DiskSpaceToAPI(n.diskSpace.Level())}
 	for _, g := range n.routerCore.Table().Groups() {
 		if st := n.status(g); st != nil {
-			resp.Replicas = append(resp.Replicas, broker.ReplicaStatusToAPI(st, 0))
+			resp.Replicas = append(resp.Replicas, inspect.ReplicaStatusToAPI(st, 0))
 		}
 	}
 	return resp

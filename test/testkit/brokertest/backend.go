@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -120,7 +120,7 @@ type unreachablePeers struct{}
 func (unreachablePeers) LastConnectFailed(raftcore.NodeID) bool { return true }
 
 func (unreachablePeers) Call(
-	_ context.Context, n raftcore.NodeID, _ broker.RequestOrigin, _ reason.Reason, _ proto.Message, _ any,
+	_ context.Context, n raftcore.NodeID, _ request.Origin, _ reason.Reason, _ proto.Message, _ any,
 ) error {
 	return reason.Errorf(reason.NoLeader, "node %d cannot be reached", n)
 }

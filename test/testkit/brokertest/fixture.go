@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -47,7 +48,7 @@ func Run(t *testing.T, options Options, test func(*testing.T, *Fixture)) {
 		}}
 		f.initMetadata(cmp.Or(options.Nodes, 1))
 
-		f.Broker = broker.New(broker.Config{
+		f.Broker = broker.New(request.Config{
 			Backend:         f.Backend,
 			RemoteCaller:    unreachablePeers{},
 			Counters:        new(dispatch.Counters),

@@ -12,7 +12,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
@@ -99,7 +99,7 @@ func quorumErrorResponse(req *kmsg.DescribeQuorumRequest, code *kerr.Error, mess
 // DescribeQuorum entry. The leader does not record when a member last responded or caught up. Each
 // of these timestamps is therefore either the current time or -1 (unknown).
 func describeQuorumMember(
-	m broker.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time,
+	m admin.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time,
 ) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 	state.ReplicaID = int32(m.Node)

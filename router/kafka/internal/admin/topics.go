@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -87,8 +88,8 @@ func deduplicate[T any, K comparable](items []T, key func(T) K) (unique []T, rep
 	return unique, repeated
 }
 
-func (h *TopicHandler) defaultTopicSpec(name string, defaults settings.ClusterDefaults) broker.TopicSpec {
-	return broker.TopicSpec{
+func (h *TopicHandler) defaultTopicSpec(name string, defaults settings.ClusterDefaults) admin.TopicSpec {
+	return admin.TopicSpec{
 		Name:              name,
 		Partitions:        defaults.PartitionCount(),
 		ReplicationFactor: defaults.ReplicationFactor(len(h.broker.Table().Meta.Nodes())),
@@ -98,7 +99,7 @@ func (h *TopicHandler) defaultTopicSpec(name string, defaults settings.ClusterDe
 
 // requestedTopic is one topic of a CreateTopics request.
 type requestedTopic struct {
-	spec       broker.TopicSpec
+	spec       admin.TopicSpec
 	properties settings.TopicProperties // used to report the topic's effective settings
 	id         [16]byte
 }
@@ -236,7 +237,7 @@ func parseNewTopicSettings(configs []kmsg.CreateTopicsRequestTopicConfig) []*met
 }
 
 // resolvePlacement validates the size of a new topic, and applies its replica assignment to spec.
-func (h *TopicHandler) resolvePlacement(want kmsg.CreateTopicsRequestTopic, spec *broker.TopicSpec) error {
+func (h *TopicHandler) resolvePlacement(want kmsg.CreateTopicsRequestTopic, spec *admin.TopicSpec) error {
 	switch manual := len(want.ReplicaAssignment) > 0; {
 	case manual && (want.NumPartitions != -1 || want.ReplicationFactor != -1):
 		return handler.NewError(kerr.InvalidRequest.Code,

@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -20,13 +20,13 @@ var errTooManyPartitions = handler.NewError(kerr.InvalidPartitions.Code,
 
 // assignNewTopic validates the replica assignment of a new topic, which may list the partitions in
 // any order. It stores the assignment, the partition count and the replication factor in spec.
-func (h *TopicHandler) assignNewTopic(want kmsg.CreateTopicsRequestTopic, spec *broker.TopicSpec) error {
+func (h *TopicHandler) assignNewTopic(want kmsg.CreateTopicsRequestTopic, spec *admin.TopicSpec) error {
 	count := len(want.ReplicaAssignment)
 	if count > metadata.PartitionsMax {
 		return errTooManyPartitions
 	}
 
-	spec.Assignments = make(broker.Assignments, count)
+	spec.Assignments = make(admin.Assignments, count)
 	for _, a := range want.ReplicaAssignment {
 		if a.Partition < 0 || int(a.Partition) >= count || spec.Assignments[a.Partition] != nil {
 			return invalidAssignmentError(fmt.Errorf(
@@ -42,7 +42,7 @@ func (h *TopicHandler) assignNewTopic(want kmsg.CreateTopicsRequestTopic, spec *
 	return h.validateAssignments(&metav1.Topic{Replicas: spec.ReplicationFactor}, spec.Partitions, spec.Assignments)
 }
 
-func (h *TopicHandler) validateAssignments(t *metav1.Topic, partitionCount uint32, all broker.Assignments) error {
+func (h *TopicHandler) validateAssignments(t *metav1.Topic, partitionCount uint32, all admin.Assignments) error {
 	err := h.broker.ValidateAssignments(t, partitionCount, all)
 	switch {
 	case err == nil:
@@ -56,7 +56,7 @@ func (h *TopicHandler) validateAssignments(t *metav1.Topic, partitionCount uint3
 	return invalidAssignmentError(err)
 }
 
-func assignmentsOfAddedPartitions(want kmsg.CreatePartitionsRequestTopic) (all broker.Assignments) {
+func assignmentsOfAddedPartitions(want kmsg.CreatePartitionsRequestTopic) (all admin.Assignments) {
 	for _, a := range want.Assignment {
 		all = append(all, toAssignment(a.Replicas))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/broker/audit"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -70,7 +70,7 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 	a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit)
 	if isAudited &&
 		(errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) ||
-			broker.ClassifyError(err, a.Meta).Reason == reason.OutcomeUnknown) {
+			request.ClassifyError(err, a.Meta).Reason == reason.OutcomeUnknown) {
 		a.groupsWithUnknownOutcome[group] = true
 	}
 	return err
