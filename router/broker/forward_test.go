@@ -73,7 +73,8 @@ func TestRouteNamesLeaderToKafkaClient(t *testing.T) {
 		_, err := f.broker.NewDirect(1<<20).Led(testTopic, 0)
 		wantReason(t, err, reason.NotLeader)
 
-		if got := request.ClassifyError(err, f.table.Meta).Metadata; got["leader_id"] != "2" || got["leader_addr"] != "node2" {
+		got := request.ClassifyError(err, f.table.Meta).Metadata
+		if got["leader_id"] != "2" || got["leader_addr"] != "node2" {
 			t.Errorf("Led() returned the error metadata %v, want the ID and address of node 2", got)
 		}
 	})

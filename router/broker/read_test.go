@@ -35,7 +35,8 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 
 func TestReadFailsOnUnusableReplica(t *testing.T) {
 	t.Parallel()
-	r := &readCursor{reader: newBroker(t, request.Config{}).Reader, replica: &dispatch.Hosted{}, highWatermarkAtStart: 5}
+	reader := newBroker(t, request.Config{}).Reader
+	r := &readCursor{reader: reader, replica: &dispatch.Hosted{}, highWatermarkAtStart: 5}
 	for name, tc := range map[string]struct {
 		offset             raftcore.Offset
 		st                 actors.Status

@@ -52,7 +52,9 @@ func newFollowingFixture(t *testing.T) *rpcErrorFixture {
 
 	_, err := r.services.StartMirror(r.ctx, &multiraftv1.StartMirrorRequest{TopicId: r.topicID, Source: testSource})
 	must(t, err)
-	testkit.Eventually(t, "the topic follows", func() bool { return len(r.services.broker.Mirrors.LocalStatus().GetTopics()) == 1 })
+	testkit.Eventually(t, "the topic follows", func() bool {
+		return len(r.services.broker.Mirrors.LocalStatus().GetTopics()) == 1
+	})
 	return r
 }
 

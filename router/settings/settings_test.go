@@ -271,7 +271,7 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			"min.compaction.lag.ms=6", 3, "max.compaction.lag.ms=5", "must not exceed the maximum lag", 0},
 		{"a majority", "", 5, "min.insync.replicas=3", "", week},
 		{"more than a majority", "", 3, "min.insync.replicas=3", "min.insync.replicas cannot be", 0},
-		{"fewer replicas than min.insync.replicas", "min.insync.replicas=2", 1, "", "", RetentionDefault.Milliseconds()},
+		{"fewer replicas than required", "min.insync.replicas=2", 1, "", "", RetentionDefault.Milliseconds()},
 		{"an unsupported feature", "", 3, "unclean.leader.election.enable=true", "only supported value is", 0},
 		{"what Kafka does not know", "", 3, "no.such=1", "not a topic setting of Kafka", 0},
 		{"twice", "", 3, "segment.ms=1 segment.ms=2", "more than once", 0},

@@ -328,7 +328,7 @@ func (n *node) servesFollowerReads(g raftcore.GroupID) bool {
 		return false
 	}
 	h, _ := n.routerCore.Table().Hosted(g)
-	return h.ServesFollowerReads(n.routerCore.Version())
+	return h.ServesFollowerReads()
 }
 
 // followerStalenessMax is how long a follower that lacks a committed record may continue to serve

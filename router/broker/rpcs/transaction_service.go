@@ -32,7 +32,7 @@ var transactionService = newService("TransactionService", []*RPC{
 		Purpose:   "Commits or aborts the transaction.",
 		HandledBy: "TransactionalProducers",
 		Requires:  []Permission{onTransactionalID(acl.Write)},
-		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.OutcomeUnknown, reason.ProducerFenced, reason.UnknownTransactionalID, reason.InvalidTransactionState,
-			reason.InvalidArgument),
+		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.OutcomeUnknown, reason.ProducerFenced,
+			reason.UnknownTransactionalID, reason.InvalidTransactionState, reason.InvalidArgument),
 	},
 })
