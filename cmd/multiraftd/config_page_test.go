@@ -71,7 +71,7 @@ Run 'config check' as the user that runs the node, because the result depends on
 
 You can run 'config check' while the node is running. The check then treats the ports of that node as free, and does not open the stored data. Instead, it compares the configuration with a file in which the running node has recorded its ID, its 'bootstrap' list and its listen addresses.
 
-A node writes that file only from [cluster version](upgrade.md#cluster-versions) 8 on. While a node runs at a lower version, 'config check' therefore does not check the node ID, the 'bootstrap' list, or whether ports are in use.
+Releases before 0.3.0 did not write that file. While a node runs such a release, 'config check' therefore does not check the node ID, the 'bootstrap' list, or whether ports are in use.
 
 ## Reloading
 
