@@ -51,7 +51,8 @@ func runMake(t *testing.T, arguments ...string) string {
 
 // listSuites returns the targets of make that run a suite.
 func listSuites(t *testing.T) (suites []string) {
-	notSuites := strings.Fields("help build run gen gen-kubernetes jaeger clean bench dist release-check")
+	notSuites := strings.Fields(
+		"help build run gen gen-kubernetes jaeger clean bench dist release-check stored-fixture")
 	partsOfOthers := strings.Fields("test-upgrade-newest test-mirrormaker")
 	for _, target := range regexp.MustCompile(`(?m)^  make (\S+)`).FindAllStringSubmatch(runMake(t, "help"), -1) {
 		if !slices.Contains(slices.Concat(notSuites, partsOfOthers), target[1]) {
