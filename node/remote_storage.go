@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
+	"github.com/multiraftd/multiraftd/internal/objstore"
 	"github.com/multiraftd/multiraftd/node/internal/remotestore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
@@ -27,23 +28,8 @@ const (
 	remoteSweepWorkers        = 4
 )
 
-// RemoteStore is the object store of tiered storage. [RemoteDirectory] and the Bucket of package
-// client/backup/bucket implement it. Names are paths with slashes. The methods must be safe for
-// concurrent use, and must return when ctx is done.
-type RemoteStore interface {
-	// String identifies the store. It must be the same on all nodes, and must contain no secret.
-	String() string
-	// PutObject creates or replaces an object atomically and durably.
-	PutObject(ctx context.Context, name string, data []byte) error
-	// ReadRange returns exactly length bytes. The error matches [io/fs.ErrNotExist] only if the object
-	// does not exist, and [io.EOF] only if it is too short.
-	ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error)
-	// ListPrefix calls each for every object under a prefix that ends in a slash. It returns the first
-	// error of each.
-	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error
-	// Remove deletes an object, and succeeds if there is none.
-	Remove(ctx context.Context, name string) error
-}
+// RemoteStore is the object store of tiered storage, such as a [RemoteDirectory].
+type RemoteStore = objstore.Store
 
 // RemoteDirectory returns a RemoteStore in an existing directory, which all nodes must share under
 // the same absolute path.
@@ -52,7 +38,7 @@ func RemoteDirectory(dir string) (RemoteStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	return remotestore.NewDirectory(dir), nil
+	return objstore.NewSharedDirectory(dir), nil
 }
 
 func (c *Config) remoteLocation() string {

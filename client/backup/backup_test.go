@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/internal/objstore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -134,7 +135,7 @@ func TestBackupRejectsNonEmptyDir(t *testing.T) {
 func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	dir := t.TempDir()
-	for _, name := range fileSystemSpecialEntries {
+	for _, name := range objstore.SpecialEntries {
 		r.must(os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
 

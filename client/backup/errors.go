@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 // Errors returned by [Backup].
@@ -19,7 +21,7 @@ var (
 	// them in a disaster recovery.
 	ErrShorter = errors.New("the cluster has lost records")
 	// ErrChanged means that another process changed the backup while this backup was running.
-	ErrChanged = errors.New("another backup was written to the same location concurrently")
+	ErrChanged = objstore.ErrChanged
 	// ErrRetired means that retention deleted records, or tombstones expired, before they were
 	// backed up.
 	ErrRetired = errors.New("retention deleted records before they were backed up")

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"time"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 // Place is a backup location: a store of files with names such as manifest.json and
-// topic-7/00003-00000000000000001200.batches. [Folder] implements it for a directory, and package
-// bucket for S3-compatible object stores. A Place must be safe for concurrent use.
+// topic-7/00003-00000000000000001200.batches. [Folder] implements it for a directory. A
+// Place must be safe for concurrent use.
 type Place interface {
 	// Put stores a file atomically: concurrent readers see the previous version, or no file. If Put
 	// returns nil, the file is durable. If Put fails, either version may be present.
@@ -38,10 +39,7 @@ type Swapper interface {
 }
 
 // File is an entry returned by Place.List.
-type File struct {
-	Name     string
-	Modified time.Time
-}
+type File = objstore.File
 
 // lockableBackupLocation is a backup location on a local disk, which can be locked against other
 // backups. Slow I/O on such a location never makes a backup fail with [ErrStalled].

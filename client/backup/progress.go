@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 // Progress tracks a running backup, verification or restore. The zero value is ready to use.
@@ -78,21 +80,15 @@ func (p *Progress) trackObjectStoreIO(f func() error) error {
 	return f()
 }
 
-type progressContextKey struct{}
-
 // attachToContext returns a context that carries p, so that [Moving] can report progress to p.
 func (p *Progress) attachToContext(ctx context.Context) context.Context {
-	return context.WithValue(ctx, progressContextKey{}, p)
+	return objstore.WithProgress(ctx, func() { p.progressEventCount.Add(1) })
 }
 
 // Moving signals that a slow Place.Put is still making progress. An implementation of Put should
 // call it with Put's context whenever it has sent data. Otherwise a long upload can fail with
 // [ErrStalled].
-func Moving(ctx context.Context) {
-	if p, ok := ctx.Value(progressContextKey{}).(*Progress); ok {
-		p.progressEventCount.Add(1)
-	}
-}
+func Moving(ctx context.Context) { objstore.ReportProgress(ctx) }
 
 // watchdogChecksPerTimeout is how often, per timeout period, startWatchdog checks whether a backup
 // or restore has made progress.

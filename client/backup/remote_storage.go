@@ -16,9 +16,9 @@ import (
 // which may be "". The cluster and the backup each delete the files that they do not need.
 func checkOutsideRemoteStorage(p Place, remote string) error {
 	location := p.String()
-	if dir, isDir := p.(directoryBackupLocation); isDir {
+	if _, isDir := p.(directoryBackupLocation); isDir {
 		var err error
-		if location, err = filepath.Abs(string(dir)); err != nil {
+		if location, err = filepath.Abs(location); err != nil {
 			return err
 		}
 	}

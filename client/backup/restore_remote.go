@@ -27,7 +27,7 @@ type PrefixLister interface {
 	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error
 }
 
-var _ PrefixLister = directoryBackupLocation("")
+var _ PrefixLister = directoryBackupLocation{}
 
 // RestoreFromRemote rebuilds the tiered topics of another cluster from its bucket alone, with their names,
 // settings and offsets. It only reads that bucket. It leaves out aborted and deleted records, and objects that

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 const (
@@ -156,7 +158,7 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 
 // isBackupFile reports whether name is the name of a file that a backup writes.
 func isBackupFile(name string) bool {
-	name = strings.TrimSuffix(name, partialFileSuffix)
+	name = strings.TrimSuffix(name, objstore.PartialSuffix)
 	return name == unfinishedBackupFileName || name == manifestName || segmentPathPattern.MatchString(name) ||
 		historyNamePattern.MatchString(name) || stateNamePattern.MatchString(name)
 }

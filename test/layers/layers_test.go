@@ -58,9 +58,9 @@ var dependencyRules = []dependencyRule{
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...",
-		allowedImporters: "client/backup/bucket internal/awscredentials",
+		allowedImporters: "internal/objstore/s3 internal/awscredentials",
 		reason:           "programs that back up to directories must not link the S3 client"},
-	{restrictedImports: "github.com/Azure/azure-sdk-for-go/...", allowedImporters: "client/backup/azure",
+	{restrictedImports: "github.com/Azure/azure-sdk-for-go/...", allowedImporters: "internal/objstore/azure",
 		reason: "programs that back up to directories or to S3 must not link the Azure client"},
 	{
 		restrictedImports: "google.golang.org/grpc/...",

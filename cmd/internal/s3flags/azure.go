@@ -6,8 +6,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/client/backup/azure"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/objstore/azure"
 )
 
 // AzureFlags holds the flags for a location in Azure Blob Storage.

@@ -7,9 +7,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/client/backup/bucket"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/awscredentials"
+	"github.com/multiraftd/multiraftd/internal/objstore/s3"
 )
 
 // Flags holds the flags for connecting to an object store. Unset flags fall back to the standard AWS
@@ -23,12 +23,12 @@ type Flags struct {
 
 // Config builds the S3 configuration from the flags and the AWS environment variables. If a
 // flag selects credentials, all credentials in the environment are ignored.
-func (f *Flags) Config(location string) (c bucket.Config, err error) {
+func (f *Flags) Config(location string) (c s3.Config, err error) {
 	if f.Azure != (AzureFlags{}) {
 		return c, errors.New("the --azure-* flags do not apply to an s3:// location; remove them")
 	}
 
-	c = bucket.Config{
+	c = s3.Config{
 		URL:             location,
 		UseRole:         f.UseRole,
 		CredentialsFile: f.CredentialsFile,
@@ -59,14 +59,14 @@ func (f *Flags) Config(location string) (c bucket.Config, err error) {
 	return c, err
 }
 
-func parseAddressing(s string) (bucket.Addressing, error) {
+func parseAddressing(s string) (s3.Addressing, error) {
 	switch strings.ToLower(strings.TrimSpace(s)) {
 	case "auto", "":
-		return bucket.AddressingAuto, nil
+		return s3.AddressingAuto, nil
 	case "path":
-		return bucket.AddressingPath, nil
+		return s3.AddressingPath, nil
 	case "virtual":
-		return bucket.AddressingVirtualHost, nil
+		return s3.AddressingVirtualHost, nil
 	}
 	return 0, fmt.Errorf("--s3-addressing must be auto, path or virtual, not %q", s)
 }

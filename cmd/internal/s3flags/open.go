@@ -1,25 +1,23 @@
 package s3flags
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client/backup"
-	"github.com/multiraftd/multiraftd/client/backup/azure"
-	"github.com/multiraftd/multiraftd/client/backup/bucket"
+	"github.com/multiraftd/multiraftd/internal/objstore"
+	"github.com/multiraftd/multiraftd/internal/objstore/azure"
+	"github.com/multiraftd/multiraftd/internal/objstore/s3"
 )
 
-// Store is a location in an object store. It is a backup location, and a node.RemoteStore.
+// Store is a location in an object store. It is a backup location, and can hold tiered storage.
 type Store interface {
 	backup.Place
 	backup.Swapper
-	PutObject(ctx context.Context, name string, data []byte) error
-	ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error)
-	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error
+	objstore.Store
 }
 
 // IsURL reports whether location is in an object store, and not a directory.
-func IsURL(location string) bool { return bucket.IsURL(location) || azure.IsURL(location) }
+func IsURL(location string) bool { return s3.IsURL(location) || azure.IsURL(location) }
 
 // Open loads the credentials for a URL, and returns its store. It sends no request.
 func (f *Flags) Open(location string) (Store, error) {
@@ -31,7 +29,7 @@ func (f *Flags) Open(location string) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return asStore(bucket.Open(c))
+	return asStore(s3.Open(c))
 }
 
 // Normalize checks the syntax of a URL and of the flags, and returns the String of the URL's store. It
@@ -47,7 +45,7 @@ func (f *Flags) Normalize(location string) (string, error) {
 	}
 
 	c.AccessKey, c.SecretKey, c.CredentialsFile, c.UseRole, c.CAFile = "-", "-", "", false, ""
-	return nameOf(bucket.Open(c))
+	return nameOf(s3.Open(c))
 }
 
 // CheckFiles returns an error if a credentials file or CA file for a URL is unusable.
@@ -65,13 +63,13 @@ func (f *Flags) CheckFiles(location string) error {
 	if c.CredentialsFile != "" {
 		withoutCA := c
 		withoutCA.CAFile = ""
-		if _, err := bucket.Open(withoutCA); err != nil {
+		if _, err := s3.Open(withoutCA); err != nil {
 			return fmt.Errorf("--s3-credentials: %w", err)
 		}
 	}
 
 	c.AccessKey, c.SecretKey, c.CredentialsFile, c.UseRole = "-", "-", "", false
-	_, err = bucket.Open(c)
+	_, err = s3.Open(c)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/objstore"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 )
 
@@ -18,23 +19,15 @@ const (
 	bytesPerSecondMin = 2 << 20
 )
 
-// Store has the methods of node.RemoteStore, which documents them.
-type Store interface {
-	PutObject(ctx context.Context, name string, data []byte) error
-	ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error)
-	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error
-	Remove(ctx context.Context, name string) error
-}
-
 // Bucket implements tiering.Bucket with the objects of one cluster.
 type Bucket struct {
 	ctx    context.Context
-	store  Store
+	store  objstore.Store
 	prefix string
 }
 
 // NewBucket returns a Bucket whose requests end when ctx is done.
-func NewBucket(ctx context.Context, store Store, clusterID string) *Bucket {
+func NewBucket(ctx context.Context, store objstore.Store, clusterID string) *Bucket {
 	return &Bucket{ctx, store, clusterID + "/"}
 }
 

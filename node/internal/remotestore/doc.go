@@ -1,3 +1,3 @@
 // Package remotestore connects tiered storage to an object store. It gives every request a deadline,
-// and implements an object store in a directory that all nodes share.
+// and limits the workers and the memory that requests use.
 package remotestore

@@ -18,7 +18,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/sas"
 
 	"github.com/multiraftd/multiraftd/client/backup"
-	"github.com/multiraftd/multiraftd/client/backup/azure"
+	"github.com/multiraftd/multiraftd/internal/objstore/azure"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/multiraftd/multiraftd/client/backup/bucket"
+	"github.com/multiraftd/multiraftd/internal/objstore/s3"
 )
 
 func TestS3FlagsOverrideEnvironment(t *testing.T) {
@@ -16,13 +16,13 @@ func TestS3FlagsOverrideEnvironment(t *testing.T) {
 	for _, tt := range []struct {
 		arg, key, file   string
 		useRole, invalid bool
-		addressing       bucket.Addressing
+		addressing       s3.Addressing
 	}{
 		{arg: "--s3-role=false", key: "id", file: "shared"},
 		{arg: "--s3-role", useRole: true},
 		{arg: "--s3-credentials=own", file: "own"},
-		{arg: "--s3-addressing= Virtual", key: "id", file: "shared", addressing: bucket.AddressingVirtualHost},
-		{arg: "--s3-addressing=path", key: "id", file: "shared", addressing: bucket.AddressingPath},
+		{arg: "--s3-addressing= Virtual", key: "id", file: "shared", addressing: s3.AddressingVirtualHost},
+		{arg: "--s3-addressing=path", key: "id", file: "shared", addressing: s3.AddressingPath},
 		{arg: "--s3-addressing=dns", invalid: true},
 	} {
 		var f s3Flags

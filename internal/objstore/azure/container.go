@@ -22,7 +22,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
-	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 const (
@@ -35,8 +35,8 @@ const (
 	responseTimeout = time.Minute
 )
 
-// Container stores files as block blobs. It implements [backup.Place], [backup.Swapper] and
-// node.RemoteStore, and is safe for concurrent use.
+// Container stores files as block blobs. It implements backup.Place, backup.Swapper and
+// objstore.Store, and is safe for concurrent use.
 type Container struct {
 	location   location
 	endpoint   string
@@ -44,10 +44,7 @@ type Container struct {
 	clients    *clientSource
 }
 
-var (
-	_ backup.Place   = (*Container)(nil)
-	_ backup.Swapper = (*Container)(nil)
-)
+var _ objstore.Store = (*Container)(nil)
 
 // Open validates c, loads the credentials and returns a Container. It sends no request.
 func Open(c Config) (*Container, error) {
@@ -97,7 +94,8 @@ func (c *Container) blob(name string) *blockblob.Client {
 
 // uploadBody reports its progress, so that a long upload does not reach a backup's inactivity timeout.
 func uploadBody(ctx context.Context, data []byte) io.ReadSeekCloser {
-	return streaming.NewRequestProgress(streaming.NopCloser(bytes.NewReader(data)), func(int64) { backup.Moving(ctx) })
+	return streaming.NewRequestProgress(streaming.NopCloser(bytes.NewReader(data)),
+		func(int64) { objstore.ReportProgress(ctx) })
 }
 
 func checksumOf(data []byte) blob.TransferValidationType {
@@ -116,7 +114,7 @@ func (c *Container) PutObject(ctx context.Context, name string, data []byte) err
 	return c.explain(err)
 }
 
-// Put uploads a file, which becomes visible only when it is complete. It implements [backup.Place].
+// Put uploads a file, which becomes visible only when it is complete. It implements backup.Place.
 func (c *Container) Put(ctx context.Context, name string, content io.Reader) error {
 	var block bytes.Buffer
 	var blockIDs []string
@@ -147,7 +145,7 @@ func (c *Container) Put(ctx context.Context, name string, content io.Reader) err
 	return c.explain(err)
 }
 
-// Swap replaces a file only if its content equals old. It implements [backup.Swapper].
+// Swap replaces a file only if its content equals old. It implements backup.Swapper.
 func (c *Container) Swap(ctx context.Context, name string, old, content []byte) error {
 	condition := &blob.ModifiedAccessConditions{IfNoneMatch: new(azcore.ETagAny)}
 	if old != nil {
@@ -163,7 +161,7 @@ func (c *Container) Swap(ctx context.Context, name string, old, content []byte) 
 		AccessConditions:        &blob.AccessConditions{ModifiedAccessConditions: condition},
 	})
 	if bloberror.HasCode(err, bloberror.ConditionNotMet, bloberror.BlobAlreadyExists) {
-		return backup.ErrChanged
+		return objstore.ErrChanged
 	}
 	return c.explain(err)
 }
@@ -171,7 +169,7 @@ func (c *Container) Swap(ctx context.Context, name string, old, content []byte) 
 func (c *Container) etagIfContentMatches(ctx context.Context, name string, want []byte) (*azcore.ETag, error) {
 	resp, err := c.blob(name).DownloadStream(ctx, nil)
 	if bloberror.HasCode(err, bloberror.BlobNotFound) {
-		return nil, backup.ErrChanged
+		return nil, objstore.ErrChanged
 	}
 	if err != nil {
 		return nil, c.explain(err)
@@ -179,12 +177,12 @@ func (c *Container) etagIfContentMatches(ctx context.Context, name string, want 
 
 	got, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(want))+1))
 	if err = errors.Join(err, resp.Body.Close()); err == nil && !bytes.Equal(got, want) {
-		return nil, backup.ErrChanged
+		return nil, objstore.ErrChanged
 	}
 	return resp.ETag, c.explain(err)
 }
 
-// Get opens a file and returns its size. An interrupted download resumes. It implements [backup.Place].
+// Get opens a file and returns its size. An interrupted download resumes. It implements backup.Place.
 func (c *Container) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	resp, err := c.blob(name).DownloadStream(ctx, nil)
 	if err != nil {
@@ -254,10 +252,10 @@ func (c *Container) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// List lists all files. It implements [backup.Place].
-func (c *Container) List(ctx context.Context) (all []backup.File, err error) {
-	if err := c.listFiles(ctx, "", func(f backup.File) error {
-		backup.Moving(ctx)
+// List lists all files. It implements backup.Place.
+func (c *Container) List(ctx context.Context) (all []objstore.File, err error) {
+	if err := c.listFiles(ctx, "", func(f objstore.File) error {
+		objstore.ReportProgress(ctx)
 		all = append(all, f)
 		return nil
 	}); err != nil {
@@ -269,10 +267,10 @@ func (c *Container) List(ctx context.Context) (all []backup.File, err error) {
 // ListPrefix calls each with the name of every blob under a prefix, until each returns an error. It
 // holds one page of the listing in memory.
 func (c *Container) ListPrefix(ctx context.Context, prefix string, each func(name string) error) error {
-	return c.listFiles(ctx, prefix, func(f backup.File) error { return each(f.Name) })
+	return c.listFiles(ctx, prefix, func(f objstore.File) error { return each(f.Name) })
 }
 
-func (c *Container) listFiles(ctx context.Context, prefix string, each func(backup.File) error) error {
+func (c *Container) listFiles(ctx context.Context, prefix string, each func(objstore.File) error) error {
 	pager := c.clients.current().NewListBlobsFlatPager(&container.ListBlobsFlatOptions{
 		Prefix: new(c.location.prefix + prefix), Include: container.ListBlobsInclude{Metadata: true},
 	})
@@ -290,7 +288,7 @@ func (c *Container) listFiles(ctx context.Context, prefix string, each func(back
 				continue
 			}
 
-			file := backup.File{Name: strings.TrimPrefix(*item.Name, c.location.prefix)}
+			file := objstore.File{Name: strings.TrimPrefix(*item.Name, c.location.prefix)}
 			if item.Properties != nil && item.Properties.LastModified != nil {
 				file.Modified = *item.Properties.LastModified
 			}

@@ -1,4 +1,4 @@
-package bucket
+package s3
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 )
 
 // PutObject uploads an object in one request, so that a failure leaves no parts behind. With
-// ReadRange, ListPrefix, Remove and String, it implements node.RemoteStore.
+// ReadRange, ListPrefix, Remove and String, it implements objstore.Store.
 func (b *Bucket) PutObject(ctx context.Context, name string, data []byte) error {
 	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(data), int64(len(data)),
 		b.uploadOptions(int64(len(data))))

@@ -1,4 +1,4 @@
-package bucket
+package s3
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/objstore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -172,8 +172,8 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 	}{
 		"create":          {nil, http.StatusOK, nil, "|*;"},
 		"replace":         {[]byte("old"), http.StatusOK, nil, `"v1"|;`},
-		"lost the race":   {[]byte("old"), http.StatusPreconditionFailed, backup.ErrChanged, `"v1"|;`},
-		"changed before":  {[]byte("older"), http.StatusOK, backup.ErrChanged, ""},
+		"lost the race":   {[]byte("old"), http.StatusPreconditionFailed, objstore.ErrChanged, `"v1"|;`},
+		"changed before":  {[]byte("older"), http.StatusOK, objstore.ErrChanged, ""},
 		"not implemented": {nil, http.StatusNotImplemented, nil, "|*;|;"},
 	} {
 		writes := make(chan string, requestTriesMax+1)

@@ -1,4 +1,4 @@
-package bucket
+package s3
 
 import (
 	"bytes"
@@ -19,7 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
-	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 const (
@@ -104,7 +104,7 @@ func (a Addressing) toMinioLookupType(endpoint *url.URL) (minio.BucketLookupType
 func IsURL(s string) bool { return len(s) >= 3 && strings.EqualFold(s[:3], "s3:") }
 
 // Bucket stores the files of a backup in an S3-compatible object store. It implements
-// [backup.Place] and [backup.Swapper].
+// backup.Place and backup.Swapper.
 type Bucket struct {
 	s3Client   minio.Core
 	bucketName string
@@ -116,6 +116,8 @@ type Bucket struct {
 	encryption                  encrypt.ServerSide // nil for the bucket's default
 	storageClass                string
 }
+
+var _ objstore.Store = (*Bucket)(nil)
 
 // Open validates c, loads the credentials and returns a Bucket. Open sends no request, so an
 // unreachable object store is detected only on first use.
@@ -254,7 +256,7 @@ func (b *Bucket) String() string {
 	return strings.TrimSuffix("s3://"+b.bucketName+"/"+b.keyPrefix, "/")
 }
 
-// Put uploads a file. It implements [backup.Place].
+// Put uploads a file. It implements backup.Place.
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
 	// Buffers the first upload part, which is the whole content of most backup files.
 	var first bytes.Buffer
@@ -275,7 +277,7 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 }
 
 // Swap replaces a file only if its current content equals the parameter old. It implements
-// [backup.Swapper] with a conditional write. If the object store does not implement conditional
+// backup.Swapper with a conditional write. If the object store does not implement conditional
 // writes, Swap writes unconditionally.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
 	options := b.uploadOptions(0) // the file is soon replaced, so it keeps the default storage class
@@ -293,7 +295,7 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 		int64(len(content)), options)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusPreconditionFailed, http.StatusConflict:
-		return backup.ErrChanged
+		return objstore.ErrChanged
 	case http.StatusNotImplemented:
 		return b.Put(ctx, name, bytes.NewReader(content))
 	}
@@ -302,7 +304,7 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 }
 
 // etagIfContentMatches returns the ETag of an object whose content equals want. If the content
-// differs, it returns backup.ErrChanged.
+// differs, it returns objstore.ErrChanged.
 func (b *Bucket) etagIfContentMatches(ctx context.Context, name string, want []byte) (string, error) {
 	body, info, _, err := b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, minio.GetObjectOptions{})
 	if err != nil {
@@ -311,7 +313,7 @@ func (b *Bucket) etagIfContentMatches(ctx context.Context, name string, want []b
 
 	got, err := io.ReadAll(io.LimitReader(body, int64(len(want))+1))
 	if err = errors.Join(err, body.Close()); err == nil && !bytes.Equal(got, want) {
-		err = backup.ErrChanged
+		err = objstore.ErrChanged
 	}
 	return info.ETag, err
 }
@@ -321,11 +323,11 @@ func (b *Bucket) etagIfContentMatches(ctx context.Context, name string, want []b
 type uploadProgressReporter struct{ ctx context.Context }
 
 func (m uploadProgressReporter) Read(p []byte) (int, error) {
-	backup.Moving(m.ctx)
+	objstore.ReportProgress(m.ctx)
 	return len(p), nil
 }
 
-// Get opens a file for download and returns its size. It implements [backup.Place].
+// Get opens a file for download and returns its size. It implements backup.Place.
 func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	body, info, _, err := b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, minio.GetObjectOptions{})
 	if err != nil {
@@ -342,7 +344,7 @@ func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, er
 	}, info.Size, nil
 }
 
-// Remove deletes a file. It implements [backup.Place].
+// Remove deletes a file. It implements backup.Place.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
 	err := b.wrapErrorWithAdvice(b.s3Client.Client.RemoveObject(ctx, b.bucketName, b.keyPrefix+name,
 		minio.RemoveObjectOptions{}))
@@ -352,8 +354,8 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// List lists all files under the key prefix. It implements [backup.Place].
-func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
+// List lists all files under the key prefix. It implements backup.Place.
+func (b *Bucket) List(ctx context.Context) (all []objstore.File, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -364,9 +366,9 @@ func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 		if o.Err != nil {
 			return nil, b.wrapErrorWithAdvice(o.Err)
 		}
-		backup.Moving(ctx)
+		objstore.ReportProgress(ctx)
 		if name, isFile := b.fileNameOf(o.Key); isFile {
-			all = append(all, backup.File{Name: name, Modified: o.LastModified})
+			all = append(all, objstore.File{Name: name, Modified: o.LastModified})
 		}
 	}
 
