@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
 // SpaceRequest asks the controller to reserve disk space for an operator's move of a partition to
@@ -54,7 +54,7 @@ func (c *controller) onSpaceRequest(m *SpaceRequest) SpaceResponse {
 		}
 
 		disk := c.diskFor(g.ID, n)
-		format := diskspace.FormatBytes
+		format := units.FormatSizeRoundedUp
 		err := fmt.Errorf("node %d needs %s more free disk space for a replica of %s "+
 			"(%s free, %s reserved for other moves)",
 			n, format(missing), format(c.replicaSize(g).Bytes), format(disk.FreeBytes), format(disk.ReservedBytes))

@@ -8,9 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -34,14 +34,14 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 			continue
 		}
 
-		missing := diskspace.FormatBytes(refusal.GetMissingBytes())
+		missing := units.FormatSizeRoundedUp(refusal.GetMissingBytes())
 		l.addHealthFinding(actors.Finding{
 			Kind:  healthkind.SnapshotLacksSpace,
 			Node:  node,
 			Group: id,
 			What:  fmt.Sprintf("the replica of %s on node %d has no disk space for a snapshot", name, node),
 			Why: fmt.Sprintf("the replica can catch up only from a snapshot of %s, which needs %s more free space",
-				diskspace.FormatBytes(refusal.GetSnapshotBytes()), missing),
+				units.FormatSizeRoundedUp(refusal.GetSnapshotBytes()), missing),
 			Try: fmt.Sprintf("enlarge the disk of node %d by more than %s, or free that much on it. Alternatively, %s",
 				node, missing, l.refusedSnapshotAdvice(g, node, report, refusal)),
 			FullNode: node,

@@ -49,7 +49,7 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 		}
 
 		found := fmt.Sprint(r.healthFindings.Load())
-		if !strings.Contains(found, c.advice) || !strings.Contains(found, "77 bytes") ||
+		if !strings.Contains(found, c.advice) || !strings.Contains(found, "77 B") ||
 			strings.Contains(found, "node 3 lags") {
 			t.Errorf("%+v: findings = %s, want the advice and the missing bytes instead of a lag warning", c, found)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -77,7 +77,7 @@ func (s *sharedPlannerState) recordZoneRepairShortage(g metadata.Group) {
 // and one for all other replicas that wait.
 func (l *leaderPlanner) reportSpaceShortages() {
 	c := l.controller
-	format := diskspace.FormatBytes
+	format := units.FormatSizeRoundedUp
 
 	for _, from := range slices.Sorted(maps.Keys(l.spaceShortagesBySource)) {
 		shortage := l.spaceShortagesBySource[from]

@@ -134,7 +134,7 @@ func TestSpaceLimitsEveryRepair(t *testing.T) {
 			cause(d)
 			d.tick(100)
 			d.wantAssigned(4, 3)
-			d.wantFinding("disk space: 9 (36 GiB in total)", "node 4 once that node has 3073 MiB more", "--rack c")
+			d.wantFinding("disk space: 9 (36 GiB in total)", "node 4 once that node has 3.1 GiB more", "--rack c")
 
 			d.capacity[4] = 100 * gib
 			d.tick(100)
@@ -206,7 +206,7 @@ func TestSpaceShortageAndRackSpread(t *testing.T) {
 	d.setRebalancing(true)
 	d.tick(2 * testRebalanceAfterTicks)
 	d.wantAssigned(4, 2)
-	d.wantFinding("disk space: 2 (8192 MiB in total)", "zone repair")
+	d.wantFinding("disk space: 2 (8 GiB in total)", "zone repair")
 }
 
 func TestSpaceLossRedirectsThenCancelsMove(t *testing.T) {
@@ -230,7 +230,7 @@ func TestSpaceLossRedirectsThenCancelsMove(t *testing.T) {
 		d.tick(1)
 		d.wantAssigned(3, 1)
 	}
-	d.wantFinding("start node 3 again", "node 5 once that node has 1024 MiB more")
+	d.wantFinding("start node 3 again", "node 5 once that node has 1 GiB more")
 }
 
 func TestSpaceLossCancelsManualMove(t *testing.T) {

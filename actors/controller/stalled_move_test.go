@@ -91,7 +91,7 @@ func TestRebuildKeepsItsReservation(t *testing.T) {
 	d.capacity[3] = 19 * gib
 	d.tick(20)
 
-	if got := d.requestSpace(1, 3); !strings.Contains(fmt.Sprint(got.Err), "4096 MiB reserved") {
+	if got := d.requestSpace(1, 3); !strings.Contains(fmt.Sprint(got.Err), "4 GiB reserved") {
 		t.Errorf("space request = %+v, want it rejected because of the rebuild's reservation", got)
 	}
 }

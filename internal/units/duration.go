@@ -86,8 +86,24 @@ func parseDurationTerm(number, unit string) (time.Duration, error) {
 func FormatMillis(millis int64) string {
 	for _, unit := range []string{"day", "hour", "minute", "second"} {
 		if factor := durationUnits[unit].Milliseconds(); millis != 0 && millis%factor == 0 {
-			return pluralize(millis/factor, unit)
+			return FormatCount(millis/factor, unit)
 		}
 	}
 	return fmt.Sprintf("%d ms", millis)
+}
+
+// FormatRoundedDuration formats a duration in the single unit that suits its size: "45 s", "12 min",
+// "3 h" or "2 days".
+func FormatRoundedDuration(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case d < 2*day:
+		return fmt.Sprintf("%.0f h", d.Hours())
+	}
+	return FormatCount(int64(d/day), "day")
 }

@@ -51,3 +51,16 @@ func multiplyDecimal(number string, factor int64) (product int64, isExact bool, 
 	}
 	return whole.Int64(), r.IsInt(), nil
 }
+
+// Plural returns the form of a regular noun that follows the number n.
+func Plural[N int | int64](n N, noun string) string {
+	if n == 1 {
+		return noun
+	}
+	return noun + "s"
+}
+
+// FormatCount formats a number with a regular noun: "1 byte" or "2 bytes".
+func FormatCount[N int | int64](n N, noun string) string {
+	return fmt.Sprintf("%d %s", n, Plural(n, noun))
+}

@@ -3,6 +3,7 @@ package units
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 )
 
@@ -62,14 +63,7 @@ func FormatSize(bytes int64) string {
 			return fmt.Sprintf("%d %s", bytes/factor, unit)
 		}
 	}
-	return pluralize(bytes, "byte")
-}
-
-func pluralize(n int64, unit string) string {
-	if n == 1 {
-		return "1 " + unit
-	}
-	return fmt.Sprintf("%d %ss", n, unit)
+	return FormatCount(bytes, "byte")
 }
 
 // FormatRoundedSize formats a size with a binary unit and at most three digits.
@@ -81,6 +75,26 @@ func FormatRoundedSize(bytes float64) string {
 		bytes /= 1024
 	}
 	return FormatRounded(bytes) + " TiB"
+}
+
+// FormatSizeRoundedUp is like FormatRoundedSize, but never prints less than the size. Freeing the
+// printed amount of missing space is then enough.
+func FormatSizeRoundedUp(bytes uint64) string {
+	unit := 1.0
+	for float64(bytes)/unit >= 1000 && unit < 1<<40 {
+		unit *= 1024
+	}
+
+	steps := 1.0 // per unit
+	if float64(bytes)/unit < 10 {
+		steps = 10
+	}
+
+	rounded := math.Ceil(float64(bytes)/unit*steps) / steps
+	if rounded == 1000 { // would be printed in the next unit, and rounded again
+		rounded = 1024
+	}
+	return FormatRoundedSize(rounded * unit)
 }
 
 // FormatRounded formats a number with one decimal if it is below 10, and otherwise with none.

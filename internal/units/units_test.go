@@ -150,3 +150,13 @@ func FuzzParseSizeAndDuration(f *testing.F) {
 		}
 	})
 }
+
+func TestFormatSizeRoundedUp(t *testing.T) {
+	for bytes, want := range map[uint64]string{
+		0: "0 B", 10 << 20: "10 MiB", 10<<20 + 1: "11 MiB", 1<<30 + 1: "1.1 GiB", 999<<20 + 1: "1 GiB",
+	} {
+		if got := FormatSizeRoundedUp(bytes); got != want {
+			t.Errorf("FormatSizeRoundedUp(%d) = %q, want %q", bytes, got, want)
+		}
+	}
+}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // Size of a chart, in SVG user units.
@@ -50,7 +52,7 @@ type chartGap struct{ X, Width svgLength }
 func newChart(title, unit string, samples []float64, end time.Time) chart {
 	c := chart{Title: title, Unit: unit}
 	if len(samples) == 0 {
-		c.Note = "No samples yet. The node takes one every " + formatDuration(chartSampleInterval) + "."
+		c.Note = "No samples yet. The node takes one every " + units.FormatRoundedDuration(chartSampleInterval) + "."
 		return c
 	}
 

@@ -23,11 +23,11 @@ var templateFuncs = template.FuncMap{
 	"rate":     formatRate,
 	"ago":      formatAge,
 	"because":  describeLagCause,
-	"lasts":    formatDuration,
+	"lasts":    units.FormatRoundedDuration,
 	"clock":    formatTimeOfDay,
 	"commands": splitTextAndCommands,
 	"query":    encodeQuery,
-	"ms":       func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) },
+	"ms":       func(ms int64) string { return units.FormatRoundedDuration(time.Duration(ms) * time.Millisecond) },
 	"percent":  func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
 	"moment":   formatTimestamp,
 	"second":   formatTimestampToSecond,
@@ -51,10 +51,7 @@ func formatNumber(n any) string {
 }
 
 func pluralize[N int | int64](n N, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return formatNumber(n) + " " + what + "s"
+	return formatNumber(n) + " " + units.Plural(n, what)
 }
 
 // formatBytes formats a byte count with a binary unit and at most three digits.
@@ -75,22 +72,7 @@ func formatRate(v float64) string {
 	return formatNumber(int(v))
 }
 
-// formatDuration formats a duration in a single unit that suits its size.
-func formatDuration(d time.Duration) string {
-	switch {
-	case d < time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%.0f h", d.Hours())
-	}
-	return formatNumber(int(d.Hours()/24)) + " days"
-}
-
-func formatAge(d time.Duration) string { return formatDuration(d) + " ago" }
+func formatAge(d time.Duration) string { return units.FormatRoundedDuration(d) + " ago" }
 
 func formatTimeOfDay(t time.Time) string { return t.UTC().Format("15:04:05") }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 func TestSplitCommandsKeepsQuotedArguments(t *testing.T) {
@@ -67,18 +68,18 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 
 func TestFormatNumbersCompactly(t *testing.T) {
 	for got, want := range map[string]string{ // map order does not matter
-		formatNumber(int64(-1234567)):    "-1,234,567",
-		formatNumber(999):                "999",
-		formatBytes(uint64(1536)):        "1.5 KiB",
-		formatBytes(0):                   "0 B",
-		formatBytes(int64(1) << 40):      "1 TiB",
-		formatRate(-1):                   "–",
-		formatRate(0):                    "0",
-		formatRate(0.01):                 "< 0.1",
-		formatRate(12345):                "12,345",
-		formatDuration(90 * time.Second): "90 s",
-		formatDuration(72 * time.Hour):   "3 days",
-		pluralize(1, "node"):             "1 node",
+		formatNumber(int64(-1234567)):                 "-1,234,567",
+		formatNumber(999):                             "999",
+		formatBytes(uint64(1536)):                     "1.5 KiB",
+		formatBytes(0):                                "0 B",
+		formatBytes(int64(1) << 40):                   "1 TiB",
+		formatRate(-1):                                "–",
+		formatRate(0):                                 "0",
+		formatRate(0.01):                              "< 0.1",
+		formatRate(12345):                             "12,345",
+		units.FormatRoundedDuration(90 * time.Second): "90 s",
+		units.FormatRoundedDuration(72 * time.Hour):   "3 days",
+		pluralize(1, "node"):                          "1 node",
 	} {
 		if got != want {
 			t.Errorf("formatted value = %q, want %q", got, want)

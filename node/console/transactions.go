@@ -32,7 +32,7 @@ func (t transactionRow) Age() string {
 	if t.StartMs == nil {
 		return ""
 	}
-	return formatDuration(max(0, time.Since(time.UnixMilli(t.GetStartMs()))))
+	return units.FormatRoundedDuration(max(0, time.Since(time.UnixMilli(t.GetStartMs()))))
 }
 
 // Timeout returns the transaction timeout for display.
@@ -51,7 +51,8 @@ func (t transactionRow) AbortCommand() string {
 func unavailableMessage(err error) (string, error) {
 	switch status.Code(err) {
 	case codes.DeadlineExceeded:
-		return "a transaction coordinator did not respond within " + formatDuration(leaderQueryTimeout), nil
+		return "a transaction coordinator did not respond within " +
+			units.FormatRoundedDuration(leaderQueryTimeout), nil
 	case codes.Unavailable:
 		return errorMessage(err), nil
 	}

@@ -1,9 +1,6 @@
 package diskspace
 
-import (
-	"fmt"
-	"math"
-)
+import "math"
 
 const (
 	// entryOverheadBytes allows for the header, the key and the index records of one Raft entry.
@@ -73,16 +70,4 @@ func (d Disk) IsScarce() bool {
 // add returns a+b, or the largest value if the sum overflows. Sizes come from other nodes.
 func add(a, b uint64) uint64 {
 	return a + min(b, math.MaxUint64-a)
-}
-
-// FormatBytes formats a size for a message. It rounds up, so that freeing the printed amount of
-// missing space is enough.
-func FormatBytes(bytes uint64) string {
-	units := []string{"bytes", "KiB", "MiB", "GiB"}
-	for bytes >= 10<<10 && len(units) > 1 {
-		bytes = (bytes-1)>>10 + 1
-		units = units[1:]
-	}
-
-	return fmt.Sprintf("%d %s", bytes, units[0])
 }

@@ -39,11 +39,3 @@ func TestReplicaBytesCountsDeadDataAndEntries(t *testing.T) {
 		t.Errorf("ReplicaBytes(1000, 500, 11, 20) = %d, want %d", got, want)
 	}
 }
-
-func TestFormatBytesRoundsUp(t *testing.T) {
-	for bytes, want := range map[uint64]string{0: "0 bytes", 10 << 20: "10 MiB", 10<<20 + 1: "11 MiB"} {
-		if got := FormatBytes(bytes); got != want {
-			t.Errorf("FormatBytes(%d) = %q, want %q", bytes, got, want)
-		}
-	}
-}

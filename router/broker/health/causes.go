@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -123,7 +124,8 @@ func (c *ClusterView) addAffectedGroups(f *multiraftv1.HealthReason, n raftcore.
 	}
 
 	if f.GetRaftGroups() > 0 {
-		f.Why += fmt.Sprintf(". This leaves %s under-replicated", countWithNoun(int(f.GetRaftGroups()), "Raft group"))
+		f.Why += fmt.Sprintf(". This leaves %s under-replicated",
+			units.FormatCount(int(f.GetRaftGroups()), "Raft group"))
 	}
 }
 

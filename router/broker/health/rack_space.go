@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
@@ -50,7 +51,7 @@ func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReaso
 				quote.Printable(rack)),
 			fmt.Sprintf("if the rack stays down for longer than --replace-after, about %s (%s in total) would not be "+
 				"rebuilt, and would stay missing until the rack is back. The largest belongs to %s",
-				countWithNoun(len(unplaced), "replica"), diskspace.FormatBytes(bytes), largest.displayName),
+				units.FormatCount(len(unplaced), "replica"), units.FormatSizeRoundedUp(bytes), largest.displayName),
 			"to restore the replication factor during a long outage, enlarge the disks in the other racks, or add "+
 				"nodes there: "+c.platform.AddNode(c.addrForJoinCommand(0), "RACK"))
 	}

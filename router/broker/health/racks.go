@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -206,10 +207,10 @@ func (d *rackDependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
 func (d rackDependentGroups) String() string {
 	var parts []string
 	if d.partitionCount > 0 {
-		parts = append(parts, countWithNoun(d.partitionCount, "partition"))
+		parts = append(parts, units.FormatCount(d.partitionCount, "partition"))
 	}
 	if d.coordinatorCount > 0 {
-		parts = append(parts, countWithNoun(d.coordinatorCount, "consumer group coordinator"))
+		parts = append(parts, units.FormatCount(d.coordinatorCount, "consumer group coordinator"))
 	}
 	if d.includesMetadataGroup {
 		parts = append(parts, "the metadata Raft group")
@@ -223,11 +224,4 @@ func (d rackDependentGroups) String() string {
 func (d rackDependentGroups) explainLostMajority() string {
 	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v",
 		d.exampleGroup.displayName, d.exampleVoters)
-}
-
-func countWithNoun(count int, noun string) string {
-	if count == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", count, noun)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/broker/health"
 )
@@ -120,7 +121,7 @@ func (b *lagFinding) addPartition(p *multiraftv1.ConsumerPosition) {
 func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	g := b.group
 	group := quote.Printable(g.GetGroup())
-	age := formatDuration(b.oldestRecordAge)
+	age := units.FormatRoundedDuration(b.oldestRecordAge)
 	topic := b.topic
 	member := quote.Printable(b.member.GetMemberId())
 	consumer := fmt.Sprintf("%s on %s",
@@ -182,7 +183,8 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := "records arrive faster than the consumer reads them, so it will not catch up"
 		if b.catchUpTime > 0 {
-			why = fmt.Sprintf("at the current rate the consumer will catch up in %s", formatDuration(b.catchUpTime))
+			why = fmt.Sprintf("at the current rate the consumer will catch up in %s",
+				units.FormatRoundedDuration(b.catchUpTime))
 		}
 		to.Add(health.OfKind(healthkind.ConsumerSlow),
 			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow",
@@ -219,19 +221,6 @@ func (b *lagFinding) formatPartitionList() string {
 		list += fmt.Sprintf(" and %d more", more)
 	}
 	return list
-}
-
-// formatDuration formats a duration compactly, for example 45s, 12m, 3h20m or 2d5h.
-func formatDuration(d time.Duration) string {
-	switch day := 24 * time.Hour; {
-	case d >= day:
-		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
-	case d >= time.Hour:
-		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
-	case d >= time.Minute:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	}
-	return fmt.Sprintf("%ds", d/time.Second)
 }
 
 // HealthNotes returns the health notes for the consumer groups that this node coordinates, and the

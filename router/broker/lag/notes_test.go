@@ -67,13 +67,13 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 		laggingPosition(2, causeSlow, 2*time.Minute, 3*time.Hour, 0),
 		laggingPosition(3, causeNoMember, 50*time.Hour, 0, 0))
 	if len(notes) != 2 ||
-		notes[1].What != "consumer group billing is 2d2h behind on topic orders: no consumer is reading" ||
-		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
+		notes[1].What != "consumer group billing is 2 days behind on topic orders: no consumer is reading" ||
+		notes[0].What != "consumer group billing is 2 min behind on topic orders: member m1 is too slow" ||
 		notes[0].Why !=
-			"the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3h0m" ||
+			"the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3 h" ||
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
-		t.Errorf("lag notes = %q, want one for slow member m1 (2m, 14 records on partitions 0, 2), "+
-			"then one for no consumer (2d2h)", notes)
+		t.Errorf("lag notes = %q, want one for slow member m1 (2 min, 14 records on partitions 0, 2), "+
+			"then one for no consumer (2 days)", notes)
 	}
 
 	for cause, want := range map[multiraftv1.LagCause]string{
