@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/multiraftd/multiraftd/internal/textfile"
 )
 
 // defaultProfile is the section of a credentials file that is used if Static.Profile is empty.
@@ -90,6 +92,9 @@ func (s Static) load() (Keys, error) {
 	}
 
 	b, err := os.ReadFile(s.File)
+	if err == nil {
+		b, err = textfile.Decode(b)
+	}
 	if err != nil {
 		return Keys{}, fmt.Errorf("%w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
@@ -106,7 +111,7 @@ func (s Static) load() (Keys, error) {
 // ~/.aws/credentials. It ignores all other settings, such as credential_process.
 func parseCredentialsFile(content, profile string) (keys Keys) {
 	within := false
-	for line := range strings.Lines(strings.TrimPrefix(content, "\ufeff")) {
+	for line := range strings.Lines(content) {
 		line = strings.TrimSpace(line)
 		if section, ok := strings.CutPrefix(line, "["); ok {
 			section, _, _ = strings.Cut(section, "]")

@@ -39,7 +39,6 @@ func TestLoadFormats(t *testing.T) {
 		"\ufeff" + validFile,
 		strings.ReplaceAll(validFile, "\n", "\r\n"),
 		strings.ReplaceAll(validFile, "\n", "  \r"),
-		strings.ReplaceAll(validFile, "é", "\xe9"),
 		strings.ReplaceAll(validFile, "é", `\u00e9`),
 		strings.ReplaceAll(validFile, `"`, `'`),
 		strings.ReplaceAll(validFile, `"`, `\"`),
@@ -206,4 +205,15 @@ func FuzzParseJAAS(f *testing.F) {
 			t.Fatalf("parsePasswordJAAS(%q) = %v, %v, want the same password", quoted, auth, err)
 		}
 	})
+}
+
+func TestPropertiesRejectOtherEncodings(t *testing.T) {
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewEncoder().String(validFile)
+	must(t, err)
+
+	for want, file := range map[string]string{"Latin-1": strings.ReplaceAll(validFile, "é", "\xe9"), "UTF-16": utf16} {
+		if _, err := parseProperties([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("parseProperties(a file in %s) = %v, want an error that names the encoding", want, err)
+		}
+	}
 }

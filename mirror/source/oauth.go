@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
+
+	"github.com/multiraftd/multiraftd/internal/textfile"
 )
 
 const (
@@ -193,7 +195,7 @@ func readToken(path string) (string, error) {
 		return "", err
 	}
 
-	data, err = decodeText(data)
+	data, err = textfile.DecodeStrict(data)
 	if err != nil {
 		return "", err
 	}

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/multiraftd/multiraftd/internal/textfile"
@@ -26,27 +24,10 @@ var (
 		`(ssl\.(ca|certificate|key)|https\.ca)\.location)[\s:=]`)
 )
 
-// decodeText converts UTF-16 with or without a byte order mark, UTF-8 or Latin-1 to UTF-8.
-func decodeText(data []byte) ([]byte, error) {
-	data, err := textfile.Decode(data)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(data) >= 2 && data[0] == 0:
-		return textfile.Decode(append([]byte("\xfe\xff"), data...))
-	case len(data) >= 2 && data[1] == 0:
-		return textfile.Decode(append([]byte("\xff\xfe"), data...))
-	case utf8.Valid(data):
-		return data, nil
-	default:
-		return charmap.ISO8859_1.NewDecoder().Bytes(data)
-	}
-}
-
 // parseProperties reads the format of java.util.Properties. The magiconair/properties module is no
 // substitute: it ends a continued line at CR LF and does not join escaped surrogate pairs.
 func parseProperties(data []byte) (settings, error) {
-	data, err := decodeText(data)
+	data, err := textfile.DecodeStrict(data)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
@@ -82,10 +81,9 @@ func readText(r io.Reader) (string, error) {
 		return "", fmt.Errorf("the schema exceeds the limit of %d MiB", schema.TextBytesMax>>20)
 	}
 
-	// RuneError matches invalid UTF-8, and what the decoder makes of invalid UTF-16.
-	text, err := textfile.Decode(raw)
-	if err != nil || bytes.ContainsRune(text, 0) || !utf8.Valid(raw) && bytes.ContainsRune(text, utf8.RuneError) {
-		return "", errors.New("the file is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8")
+	text, err := textfile.DecodeStrict(raw)
+	if err != nil {
+		return "", err
 	}
 	if len(bytes.TrimSpace(text)) == 0 {
 		return "", errors.New("the file is empty")
