@@ -90,7 +90,7 @@ func TestVersionFlagAndCommandAgree(t *testing.T) {
 
 func TestConfigInvalidYAMLGivesHint(t *testing.T) {
 	for name, tt := range map[string]struct{ file, want string }{
-		"Windows-1252":   {"rack: Gr\xfcnau\n" + minimalConfig, "the file is not UTF-8; save it with UTF-8 encoding"},
+		"Windows-1252":   {"rack: Gr\xfcnau\n" + minimalConfig, "Windows-1252; save it as UTF-8"},
 		"a tab":          {minimalConfig + "join:\n\t- a:1\n", "begins with a tab: indent YAML with spaces"},
 		"a web page's":   {"rack: r1\nnode-id:\u00a01\n", "line 2: the line contains a no-break space"},
 		"out of a chat":  {"```\n" + minimalConfig + "```\n", "line 1: the line is a Markdown code fence, not YAML"},

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/multiraftd/multiraftd/cmd/internal/yamlfile"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -78,8 +79,8 @@ func TestParseRejectsWholeFile(t *testing.T) {
 		{"users: [{name: a, read: x}]", "read must be a list"},
 		{"users: [{name: a, read: [~]}]", "read has an empty item"},
 		{"users: [{name: a, read: [*]}]", `put a pattern that starts with * in quotes`},
-		{"topics:\n\t- name: a", "indentation with tabs"},
-		{"topics:\n- name:\u00a0a\n  partitions: 1", "non-breaking space"},
+		{"topics:\n\t- name: a", "begins with a tab"},
+		{"topics:\n- name:\u00a0a\n  partitions: 1", "no-break space"},
 		{"topics: [a]", "a topic must be a mapping"},
 		{"topics: [{partitions: 1}]", "the topic has no name"},
 		{"topics:\n- name: a\n- name: a", `line 3: topic "a" is already listed on line 2`},
@@ -89,10 +90,10 @@ func TestParseRejectsWholeFile(t *testing.T) {
 		{"topics: [{name: a, config: {retention.ms: }}]", "has no value"},
 		{"topics: []\n---\nusers: []", "more than one YAML document"},
 		{"defaultReplicas: 8", "must be 1 to 7"},
-		{"\xff\xff", "not YAML or JSON"},
+		{"\xff\xff", "not UTF-8"},
 		{strings.Repeat(" ", fileBytesMax+1), "larger than 16 MiB"},
 		{"topics: [{name: " + strings.Repeat("a", valueBytesMax+1) + "}]", "more than 4096 bytes"},
-		{numbered(mappingKeysMax+1, "k%d: 1\n"), "more than 256 keys"},
+		{numbered(yamlfile.MappingKeysMax+1, "k%d: 1\n"), "more than 256 keys"},
 		{"topics:\n" + numbered(10_001, "- name: t%d\n"), "the limit is 10000"},
 		{"users:\n" + numbered(10_001, "- name: u%d\n"), "the limit is 10000"},
 		{"users: [{name: a, read: [" + numbered(1001, "t%d,") + "]}]", "the limit is 1000"},

@@ -1,14 +1,10 @@
 package apply
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,76 +12,16 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/internal/yamlfile"
 )
 
-// mappingKeysMax bounds the YAML library's check for duplicate keys, which takes quadratic time.
-const mappingKeysMax = 256
-
 // parseDocument returns the root of the only YAML document in data, or nil if there is none.
-func parseDocument(data []byte) (root *yaml.Node, err error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(replaceSurrogatePairs(data)))
-	for {
-		var document yaml.Node
-		err := decoder.Decode(&document)
-		switch {
-		case errors.Is(err, io.EOF):
-			return root, checkMappingSizes(root)
-		case err != nil:
-			return nil, explainSyntaxError(err, data)
-		case isAbsent(document.Content[0]):
-		case root != nil:
-			return nil, fmt.Errorf("line %d: the file has more than one YAML document", document.Line)
-		default:
-			root = document.Content[0]
-		}
+func parseDocument(data []byte) (*yaml.Node, error) {
+	root, secondLine, err := yamlfile.Parse(data)
+	if err == nil && secondLine > 0 {
+		return nil, fmt.Errorf("line %d: the file has more than one YAML document", secondLine)
 	}
-}
-
-// jsonEscapePattern also matches an escaped backslash, which does not start an escape.
-var jsonEscapePattern = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..`)
-
-// replaceSurrogatePairs decodes JSON escapes such as \ud83d\ude00, which the YAML library rejects.
-func replaceSurrogatePairs(data []byte) []byte {
-	if !json.Valid(data) {
-		return data
-	}
-
-	return jsonEscapePattern.ReplaceAllFunc(data, func(escape []byte) []byte {
-		var text string
-		if err := json.Unmarshal([]byte(`"`+string(escape)+`"`), &text); err != nil || text == `\` {
-			return escape
-		}
-		return []byte(text)
-	})
-}
-
-func explainSyntaxError(err error, data []byte) error {
-	message := strings.TrimPrefix(err.Error(), "yaml: ")
-	switch {
-	case strings.Contains(message, "alphabetic or numeric character"):
-		message += "; put a pattern that starts with * in quotes"
-	case strings.Contains(message, "cannot start any token"):
-		message += "; check for indentation with tabs, and for a stray `, @ or %"
-	case bytes.ContainsRune(data, '\u00a0'):
-		message += "; the file contains a non-breaking space"
-	}
-	return fmt.Errorf("the file is not YAML or JSON in UTF-8: %s", message)
-}
-
-func checkMappingSizes(n *yaml.Node) error {
-	if n == nil {
-		return nil
-	}
-	if n.Kind == yaml.MappingNode && len(n.Content)/2 > mappingKeysMax {
-		return fmt.Errorf("line %d: a mapping has more than %d keys", n.Line, mappingKeysMax)
-	}
-
-	for _, child := range n.Content {
-		if err := checkMappingSizes(child); err != nil {
-			return err
-		}
-	}
-	return nil
+	return root, err
 }
 
 func resolveAlias(n *yaml.Node) *yaml.Node {
