@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/admin"
 	"github.com/multiraftd/multiraftd/router/kafka"
 )
@@ -128,8 +129,16 @@ func (n *Node) failOnKafkaError(ctx context.Context, err error) {
 func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 	return awaitStartupStep(ctx, func() bool {
 		meta := n.core.Table().Meta
-		return meta.Version() >= raftcore.OldestRunningVersion && n.isRegistered(meta) && n.startup.isPrepared.Load()
+		return !isVersionAboutToRise(meta) && n.isRegistered(meta) && n.startup.isPrepared.Load()
 	})
+}
+
+// isVersionAboutToRise reports whether the metadata is below raftcore.OldestRunningVersion only until
+// the controller raises it. While a node runs the previous release, that can take a finalization. The
+// controller gives this node leaderships meanwhile, so Kafka clients must be able to reach it.
+func isVersionAboutToRise(meta *metadata.State) bool {
+	supported, _ := meta.KnownByAll()
+	return meta.Version() < raftcore.OldestRunningVersion && supported != raftcore.OldestRunningVersion
 }
 
 func (n *Node) newKafkaServer() *kafka.Server {
