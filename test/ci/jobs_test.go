@@ -196,7 +196,8 @@ func TestJobsSelectExistingTests(t *testing.T) {
 	}
 
 	releases := regexp.MustCompile(`(?m)^(v\d+) := `).FindAllStringSubmatch(recipes, -1)
-	if newest := releases[len(releases)-1][1]; !strings.Contains(recipes, "/^"+newest+"$$'") {
-		t.Errorf("test-upgrade-newest does not select %s", newest)
+	if newest := releases[len(releases)-1][1]; !regexp.MustCompile(
+		`(?m)^test-upgrade-newest:.* bin/` + newest + `/`).MatchString(recipes) {
+		t.Errorf("test-upgrade-newest does not build %s", newest)
 	}
 }

@@ -4,13 +4,13 @@
 
 .PHONY: test-upgrade test-upgrade-newest stored-fixture
 
-test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd bin/v10/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+test-upgrade: build $(patsubst %,bin/v%/multiraftd,2 7 8 9 10 11) ## upgrade a cluster of each earlier release, with its real binaries
 	@test/tools/need mkfs.ext4=e2fsprogs
-	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
+	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/compat/upgrade $(ARGS)
 
-test-upgrade-newest: build bin/v10/multiraftd ## do the same from the newest release only (1 minute)
+test-upgrade-newest: build bin/v10/multiraftd bin/v11/multiraftd ## upgrade the previous release under load, roll it back, and finalize it (1 minute)
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/compat/upgrade \
-		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate|TestNewPrincipalsNeedFinalize)$$/^v10$$'
+		-run '^(TestRollingUpgradeAndRollback|TestRollingFinalizeRefusesOldNode|TestRollingUpgradeWithBothClients|TestRollingUpgradeOfUnfinalizedCluster|TestFullStopIsRequired)$$/^v10$$'
 
 stored-fixture: ## write a release's data directories and backup for test/compat/stored (CLUSTER_VERSION=11)
 	$(if $(v$(CLUSTER_VERSION)),,$(error set CLUSTER_VERSION to that of a release in test/compat/compat.mk))

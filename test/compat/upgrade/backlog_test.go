@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -19,7 +20,6 @@ const (
 	backlogValueBytes = 1000
 	backlogLiveBytes  = backlogKeys * backlogValueBytes
 
-	backlogTestTimeout = 6 * time.Minute
 	// backlogWait covers a series of compaction passes, or the journal's garbage collection.
 	backlogWait = testkit.WaitTimeout(2 * time.Minute)
 )
@@ -35,8 +35,8 @@ type backlog struct {
 
 func newBacklog(t *testing.T, nodes int, dir string) *backlog {
 	cfg := localcluster.Config{Dir: dir, Nodes: nodes}
-	b := &backlog{upgradeCluster: startOldRelease(t, release{clusterVersion: 8}, cfg, backlogTestTimeout)}
-	b.runOldMrctl("", "topic", "create", "t", "--partitions", "1", "--config", "cleanup.policy=compact",
+	b := &backlog{upgradeCluster: startOldRelease(t, raftcore.Version8, cfg)}
+	b.runMrctl("", "topic", "create", "t", "--partitions", "1", "--config", "cleanup.policy=compact",
 		"--config", "min.compaction.lag.ms=45000", "--config", "min.cleanable.dirty.ratio=0",
 		"--config", "segment.ms=100")
 
@@ -80,8 +80,8 @@ func (b *backlog) updateUntil(isDone func(updateErr error) bool) {
 // freeze raises the minimum lag, so that no later pass can free the replaced packs by working off
 // the backlog. It returns the topic's records as the earlier release reads them.
 func (b *backlog) freeze() string {
-	b.runOldMrctl("", "topic", "alter", "t", "--config", "min.compaction.lag.ms=3600000")
-	return b.runOldMrctl("", "read", "t", "--print", "offset,key,value")
+	b.runMrctl("", "topic", "alter", "t", "--config", "min.compaction.lag.ms=3600000")
+	return b.runMrctl("", "read", "t", "--print", "offset,key,value")
 }
 
 // verifyRecords checks that the topic has the latest record of every key in the model, and no record
@@ -155,8 +155,8 @@ func (b *backlog) journalBytes(id int) (total int64) {
 	return total
 }
 
-// A cluster that crashed in the middle of a compaction backlog keeps its records through an upgrade
-// and a rollback, and frees the replaced packs once the upgrade is finalized.
+// A cluster that crashed in the middle of a compaction backlog keeps its records through an upgrade,
+// and frees the replaced packs.
 func TestUpgradeDuringCompactionBacklog(t *testing.T) {
 	t.Parallel()
 	b := newBacklog(t, 3, t.TempDir())
@@ -171,26 +171,11 @@ func TestUpgradeDuringCompactionBacklog(t *testing.T) {
 	}
 
 	b.must(b.KillAll())
-
-	ids := []int{1, 2, 3}
-	for _, id := range ids {
-		b.SetNodeBinary(id, "")
-	}
-
-	b.must(b.StartAll())
-	b.must(b.WaitHealthy(b.ctx))
+	b.upgradeWithFullStop()
 	b.updateAndVerify(frozen)
 
-	for _, build := range []string{b.oldBinary, ""} {
-		for _, id := range ids {
-			b.rollingRestart(build, id)
-			b.updateAndVerify(frozen)
-		}
-	}
-
 	// The live packs can keep two journal files of 64 MiB on the disk.
-	b.runMrctl("", "cluster", "finalize")
-	for _, id := range ids {
+	for _, id := range b.nodes {
 		testkit.Eventually(t, "the replaced packs are freed", func() error {
 			if size := b.journalBytes(id); size > 8*backlogLiveBytes {
 				return fmt.Errorf("node %d stores %d bytes for %d live bytes", id, size, backlogLiveBytes)

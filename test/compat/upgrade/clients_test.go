@@ -1,66 +1,60 @@
 package upgrade
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// runOldMrctl runs the mrctl of the earlier release.
-func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
-	r.t.Helper()
-	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"),
-		append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
-	cmd.Stdin = strings.NewReader(stdin)
+// The mrctl of this build and of the previous release both work at each stage of an upgrade. Each
+// reads the records and restores the backups of the other.
+func TestRollingUpgradeWithBothClients(t *testing.T) {
+	r := newUpgradeCluster(t, previousRelease)
+	r.useBothClients("old")
 
-	out, err := cmd.Output()
-	if err != nil {
-		r.t.Fatalf("old mrctl %v failed: %v, %s", args, err, out)
-	}
-	return string(out)
+	r.rollingRestart(thisBuild, 1, 2)
+	r.useBothClients("mixed")
+
+	r.rollingRestart(thisBuild, 3)
+	r.finalize()
+	r.useBothClients("finalized")
 }
 
-// verifyOldAndNewMrctlRead reads the topic with the current mrctl and with the earlier release's
-// mrctl, and checks that both outputs equal want.
-func (r *upgradeCluster) verifyOldAndNewMrctlRead(topic, want string) {
-	r.t.Helper()
-	for build, ctl := range map[string]func(string, ...string) string{
-		"this":        r.runMrctl,
-		"the earlier": r.runOldMrctl,
+type mrctlFunc func(stdin string, args ...string) string
+
+func (r *upgradeCluster) useBothClients(stage string) {
+	r.writeAndRead(stage+"-by-old", r.runOldMrctl, r.runMrctl)
+	r.writeAndRead(stage+"-by-new", r.runMrctl, r.runOldMrctl)
+}
+
+// writeAndRead creates a topic, a consumer group, a queue, a user and a backup with one mrctl, and
+// checks them with the other.
+func (r *upgradeCluster) writeAndRead(name string, writer, reader mrctlFunc) {
+	backup := filepath.Join(r.t.TempDir(), "backup")
+	writer("", "topic", "create", name, "--partitions", "1")
+	writer(numberedLines(), "produce", name, "--compress", "zstd")
+	writer("last\n", "produce", name, "--partition", "0", "--at", fmt.Sprint(recordsPerTopic))
+	writer("", "consumer", "reset", name, "--topic", name, "--to", "123")
+	writer("", "queue", "create", name+"-queue", "--topic", name)
+	writer("", "user", "create", name, "--generate", "--read", name)
+	writer("", "user", "groups", name, "auditors")
+	writer("", "backup", backup, "--topic", name)
+
+	reader("", "cluster", "health")
+	reader("", "backup", "verify", backup)
+	reader("", "restore", backup, "--topic", name, "--as", name+"-restored")
+
+	for _, check := range []struct{ command, want string }{
+		{"consume " + name + " --to end", numberedLines() + "last\n"},
+		{"consume " + name + "-restored --to end", numberedLines() + "last\n"},
+		{"consumer describe " + name + " -o json", `"committed":123,`},
+		{"queue describe " + name + "-queue -o json", fmt.Sprintf(`"waiting":%d,`, recordsPerTopic+1)},
+		{"acl list User:" + name, "topic:" + name},
+		{"user list", "auditors"},
 	} {
-		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
-			r.t.Errorf("mrctl read %s with %s build returned %d bytes that differ from the expected %d bytes",
-				topic, build, len(got), len(want))
+		if got := reader("", strings.Fields(check.command)...); !strings.Contains(got, check.want) {
+			r.t.Errorf("mrctl %s printed %.500q, want %.100q in it", check.command, got, check.want)
 		}
 	}
-}
-
-// The current mrctl and an earlier release's mrctl must be able to read each other's records,
-// compressed or not.
-func TestOldAndNewClientsInteroperate(t *testing.T) {
-	forEachOldRelease(t, testOldAndNewClientsInteroperate)
-}
-
-func testOldAndNewClientsInteroperate(t *testing.T, r *upgradeCluster) {
-	r.runMrctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	// The nodes still run the earlier release. If that release does not support compression, mrctl
-	// sends this batch uncompressed.
-	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
-	r.verifyOldAndNewMrctlRead("t", numberedLines())
-
-	dir := filepath.Join(t.TempDir(), "backup")
-	r.runMrctl("", "backup", dir)
-	r.runOldMrctl("", "restore", dir, "--topic", "t", "--as", "restored")
-	r.verifyOldAndNewMrctlRead("restored", numberedLines())
-
-	oldBackup := filepath.Join(t.TempDir(), "backup")
-	r.runOldMrctl("", "backup", oldBackup)
-	r.rollingRestart("", 1, 2, 3, 4, 5)
-	r.runMrctl("", "cluster", "finalize")
-	r.runMrctl("", "restore", oldBackup, "--topic", "t", "--as", "upgraded")
-	r.verifyOldAndNewMrctlRead("upgraded", numberedLines())
-
-	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
-	r.runOldMrctl(numberedLines(), "append", "t")
-	r.verifyOldAndNewMrctlRead("t", numberedLines()+numberedLines()+numberedLines())
 }

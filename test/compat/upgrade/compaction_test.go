@@ -1,17 +1,14 @@
 package upgrade
 
 import (
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -36,17 +33,6 @@ func (r *upgradeCluster) createCompactTopic(name string) {
 	r.runMrctl(numberedLines(), "append", name, "--key", "k")
 }
 
-func (r *upgradeCluster) alterTopic(
-	name string, req *multiraftv1.AlterTopicRequest,
-) (*multiraftv1.AlterTopicResponse, error) {
-	r.t.Helper()
-	conn, err := grpc.NewClient(r.ClientAddr(1), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	r.must(err)
-	defer func() { r.must(conn.Close()) }()
-	req.Topic = &multiraftv1.AlterTopicRequest_Name{Name: name}
-	return multiraftv1.NewAdminServiceClient(conn).AlterTopic(r.ctx, req)
-}
-
 func (r *upgradeCluster) awaitTopicCompacted(topic string) {
 	r.t.Helper()
 	testkit.Eventually(r.t, "topic "+topic+" is compacted", func() bool {
@@ -57,42 +43,17 @@ func (r *upgradeCluster) awaitTopicCompacted(topic string) {
 
 // TestCompactionRequiresOptIn checks that an upgrade does not start compacting existing topics. The
 // earlier release accepted cleanup.policy=compact but never removed a record, so its topics are
-// compacted only after an operator opts in. Once a topic is compacted, the earlier release's mrctl
-// must fail to read it, rather than silently skip records.
+// compacted only after an operator opts in.
 func TestCompactionRequiresOptIn(t *testing.T) {
-	r := newUpgradeCluster(t, release{clusterVersion: 7})
+	r := newUpgradeCluster(t, lastReleaseWithout(raftcore.FeatureCompaction))
 	r.createCompactTopic("old")
-	r.rollingRestart("", 1, 2, 3, 4, 5)
-	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil ||
-		!strings.Contains(err.Error(), "finalize") {
-		t.Errorf("AlterTopic(Compacting) before finalizing = %v, want an error that mentions finalize", err)
-	}
-
-	r.runMrctl("", "cluster", "finalize")
-	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{
-		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}},
-	})
-	if err != nil || resp.GetCompacting() {
-		t.Errorf("AlterTopic(unchanged cleanup.policy=compact) = %v, %v, want success with Compacting false", resp, err)
-	}
+	r.upgradeWithFullStop()
+	r.runMrctl("", "topic", "alter", "old", "--config", "cleanup.policy=compact")
 
 	r.createCompactTopic("new")
 	r.awaitTopicCompacted("new")
-	r.verifyOldAndNewMrctlRead("old", numberedLines())
+	r.verifyTopicRecords("old")
 
-	_, err = r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)})
-	r.must(err)
+	r.runMrctl("", "topic", "alter", "old", "--compaction", "on")
 	r.awaitTopicCompacted("old")
-	for _, args := range [][]string{
-		{"read", "old"},
-		{"read", "old", "--group", "g"},
-		{"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"},
-	} {
-		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"),
-			append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
-		t.Logf("the earlier mrctl %v: %v, %s", args, err, out)
-		if err == nil || !strings.Contains(string(out), "Upgrade the client") {
-			t.Errorf("old mrctl %v on a compacted topic = %v, want a failure with \"Upgrade the client\"", args, err)
-		}
-	}
 }

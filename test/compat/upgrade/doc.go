@@ -1,8 +1,10 @@
-// Package upgrade tests clusters that mix the current build with each earlier release. The tests
-// upgrade a cluster, roll it back, upgrade it again and finalize the upgrade, while they create
-// topics and append records.
+// Package upgrade tests upgrades with the real binaries of earlier releases.
+//
+// The previous release can run beside the current build. Its tests upgrade a cluster one node at a
+// time under load, roll it back, upgrade it again and finalize the upgrade. Older releases upgrade
+// with a full stop. Their tests check that a node refuses to start beside them, and cover the stored
+// data that is too large or too slow for the fixtures of test/compat/stored.
 //
 // The package contains only tests. They need the old binaries, which `make test-upgrade` builds
-// from this repository's history. The simulator (test/sim) separately tests that old and new
-// versions of the state machines can apply the same Raft log.
+// from this repository's history.
 package upgrade

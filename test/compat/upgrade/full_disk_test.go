@@ -15,7 +15,7 @@ import (
 )
 
 // A node whose disk the earlier release has filled with replaced packs accepts writes again after an
-// upgrade that is not finalized, and can still be rolled back.
+// upgrade.
 func TestUpgradeFreesFullDisk(t *testing.T) {
 	b := newBacklog(t, 1, mountSmallDisk(t, "384m"))
 	acknowledged := len(b.keyByOffset)
@@ -34,23 +34,8 @@ func TestUpgradeFreesFullDisk(t *testing.T) {
 	b.keyByOffset = b.keyByOffset[:max(acknowledged, b.offsetOf(lastRecord)+1)]
 	b.wantMrctlError("nearly full", "cluster", "health")
 
-	b.upgradeWithoutHealthCheck(1)
-	testkit.Eventually(t, "the disk is no longer full", func() error {
-		return b.MrctlCommand(b.ctx, "cluster", "health").Run()
-	}, backlogWait)
+	b.upgradeWithFullStop()
 	b.updateAndVerify(frozen)
-	if v := b.clusterVersion(); v != b.oldRelease.clusterVersion {
-		t.Fatalf("cluster version before finalizing = %d, want %d", v, b.oldRelease.clusterVersion)
-	}
-
-	// The earlier release must read and compact the records that are no longer in the Raft log.
-	b.rollingRestart(b.oldBinary, 1)
-	b.updateAndVerify(frozen)
-	b.compactFully()
-
-	b.rollingRestart("", 1)
-	b.runMrctl("", "cluster", "finalize")
-	b.must(b.update())
 	b.compactFully()
 }
 
@@ -104,14 +89,15 @@ func TestUpgradeSealsOnFullDisk(t *testing.T) {
 	c.must(errors.Join(syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-freeBytes),
 		filler.Close()))
 
-	c.restartToSeal()
-	c.runMrctl("", "cluster", "finalize")
+	c.extraFlags = sealImmediately
+	c.stop(1)
+	c.SetMrctl(thisBuild)
+	c.start(thisBuild, 1)
 	c.awaitSealing("converting")
 	c.awaitSealing("current")
 	c.verifyRecords("old")
 
-	_, err = c.Stop(1)
-	c.must(err)
+	c.stop(1)
 	if keys := c.countIndexKeys(c.DataDir(1)); c.hasRecordsInIndex(keys) || keys.Total > keys.Entries/4 {
 		t.Errorf("with %d%% of the disk in use, the index has %+v, want few keys and no entries", usedPercent, keys)
 	}

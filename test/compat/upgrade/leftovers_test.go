@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,9 +32,9 @@ func leftoverID(i int) *string { return new(churn.Name("flink", i) + strings.Rep
 func newLeftovers(t *testing.T) *leftovers {
 	cfg := localcluster.Config{Dir: t.TempDir(), Nodes: 3, Flags: []string{"--memory", "256MiB"}}
 	from := lastReleaseWithout(raftcore.FeatureMemoryLimits)
-	l := &leftovers{upgradeCluster: startOldRelease(t, from, cfg, 5*time.Minute)}
-	l.runOldMrctl("", "topic", "create", "t", "--partitions", fmt.Sprint(leftoverPartitions))
-	l.runOldMrctl("", "topic", "create", "wide", "--partitions", "800")
+	l := &leftovers{upgradeCluster: startOldRelease(t, from, cfg)}
+	l.runMrctl("", "topic", "create", "t", "--partitions", fmt.Sprint(leftoverPartitions))
+	l.runMrctl("", "topic", "create", "wide", "--partitions", "800")
 	l.must(l.WaitHealthy(l.ctx))
 
 	l.connect()
@@ -84,10 +83,7 @@ func (l *leftovers) verifyState() {
 func TestUpgradeKeepsStateAboveLimits(t *testing.T) {
 	t.Parallel()
 	l := newLeftovers(t)
-	l.rollingRestart("", 1, 2, 3)
-	l.rollingRestart(l.oldBinary, 3)
-	l.rollingRestart("", 3)
-	l.runMrctl("", "cluster", "finalize")
+	l.upgradeWithFullStop()
 
 	testkit.Eventually(t, "health reports the limits", func() error {
 		health := l.runMrctl("", "cluster", "health")
@@ -99,7 +95,7 @@ func TestUpgradeKeepsStateAboveLimits(t *testing.T) {
 		return nil
 	})
 
-	l.rollingRestart("", 1, 2, 3)
+	l.rollingRestart(thisBuild, l.nodes...)
 	l.connect()
 	l.verifyState()
 

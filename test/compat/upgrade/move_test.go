@@ -5,41 +5,31 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 // The partition has one replica, so each move has a known sender, and only the receiver can serve
 // the records afterwards.
 func TestMoveBetweenOldAndNewNode(t *testing.T) {
-	for _, from := range append([]release{lastReleaseWithout(raftcore.FeatureResumableSnapshots)},
-		releasesWith(raftcore.FeatureResumableSnapshots)...) {
-		t.Run(from.binDirName(), func(t *testing.T) { testMoveBetweenOldAndNewNode(t, from) })
-	}
-}
-
-func testMoveBetweenOldAndNewNode(t *testing.T, from release) {
 	const oldNode, newNode, otherNewNode = 1, 2, 3
-	r := startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, 3*time.Minute)
+	r := newUpgradeCluster(t, previousRelease)
 	r.runMrctl("", "topic", "create", "moved", "--partitions", "1", "--replicas", "1")
 
 	p := &movedPartition{upgradeCluster: r}
 	p.moveTo(oldNode)
-	r.rollingRestart("", newNode, otherNewNode)
+	r.rollingRestart(thisBuild, newNode, otherNewNode)
 	p.appendMoveAndVerify(oldNode, newNode)
 	p.appendMoveAndVerify(newNode, oldNode)
 
-	// The earlier release must also be able to open a replica that this build has received.
+	// The previous release must also be able to open a replica that this build has received.
 	p.appendMoveAndVerify(oldNode, otherNewNode)
 	p.appendMoveAndVerify(otherNewNode, newNode)
 	r.rollingRestart(r.oldBinary, newNode)
 	p.verify("after the rollback")
 
-	r.rollingRestart("", oldNode, newNode)
-	r.runMrctl("", "cluster", "finalize")
+	r.rollingRestart(thisBuild, oldNode, newNode)
+	r.finalize()
 	p.appendMoveAndVerify(newNode, otherNewNode)
 }
 

@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
 type rebalanceStatus struct {
@@ -31,40 +33,23 @@ func (r *upgradeCluster) countPartitionReplicas(id int) int {
 	return nodes[id-1].Replicas - 1
 }
 
-func (r *upgradeCluster) wantMrctlError(text string, args ...string) {
-	r.t.Helper()
-	if out, err := r.MrctlCommand(r.ctx, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), text) {
-		r.t.Errorf("mrctl %v = %v, want a failure with %q in: %s", args, err, text, out)
-	}
-}
-
 // A cluster from a release without rebalancing must not move replicas automatically until an operator
 // turns rebalancing on.
 func TestRebalancingRequiresOptIn(t *testing.T) {
-	forEachRelease(t, []release{{clusterVersion: 2}, {clusterVersion: 7}}, testRebalancingRequiresOptIn)
+	forEachRelease(t, releasesWithout(raftcore.FeatureRebalancing), testRebalancingRequiresOptIn)
 }
 
-func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
+func testRebalancingRequiresOptIn(t *testing.T, from raftcore.Version) {
+	r := startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 5, JoiningNodes: 1})
 	for range 3 {
 		r.createAndVerifyTopic()
 	}
 
-	r.wantMrctlError("too old to check a rack", "node", "can-stop", "--rack", "a")
-	r.wantMrctlError("upgrade all nodes", "cluster", "rebalance")
-	for id := 1; id <= 5; id++ {
-		_, err := r.Stop(id)
-		r.must(err)
-		r.SetNodeBinary(id, "")
-		r.SetNodeFlags(id, []string{"--rebalance-after", "1s", "--kafka-addr", r.kafkaAddrs[id]})
-		r.must(r.Start(id))
-		r.must(r.WaitHealthy(r.ctx))
-	}
-
-	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
-	r.runMrctl("", "cluster", "finalize")
+	r.extraFlags = []string{"--rebalance-after", "1s"}
+	r.upgradeWithFullStop()
 
 	// Cluster version 2 has no coordinator Raft groups (they store consumer groups and
-	// transactions), so an upgrade from it creates them after it is finalized. Wait until they
+	// transactions), so an upgrade from it creates them. Wait until they
 	// exist before adding a node. Otherwise the new node would get some of their replicas even
 	// without rebalancing.
 	testkit.Eventually(t, "there are 9 partitions, 16 coordinators and the metadata group", func() bool {
@@ -72,8 +57,8 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	})
 
 	const joined = 6
-	r.SetNodeFlags(joined, []string{"--rebalance-after", "1s", "--kafka-addr", testkit.ReserveAddr(t)})
-	r.must(r.Start(joined))
+	r.kafkaAddrs[joined] = testkit.ReserveAddr(t)
+	r.start(thisBuild, joined)
 	var s rebalanceStatus
 	testkit.Eventually(t, "the new node is registered, and only the opt-in holds back the plan", func() bool {
 		if !strings.Contains(r.runMrctl("", "node", "list"), r.ClientAddr(joined)) {

@@ -6,13 +6,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 const (
@@ -66,7 +64,9 @@ func (e *externalRegistry) registerAndVerify() {
 	}
 
 	e.values = append(e.values, value)
-	r.verifyOldAndNewMrctlRead(schemasTopic, strings.Join(e.values, "\n")+"\n")
+	if got, want := r.readTopic(schemasTopic), strings.Join(e.values, "\n")+"\n"; got != want {
+		r.t.Errorf("topic %s has the values %q, want %q", schemasTopic, got, want)
+	}
 }
 
 // describeTopic returns the ID, partition count and cleanup policy of the topic.
@@ -108,30 +108,20 @@ func (r *upgradeCluster) checkRegistry(method, path, body string, wantStatus int
 	return nil
 }
 
-// The built-in registry serves the topic of an external registry, but does not change it at any
-// stage of the upgrade.
+// The built-in registry serves the topic of an external registry, but does not change it.
 func TestUpgradeKeepsExternalRegistry(t *testing.T) {
-	r := startOldRelease(t, release{clusterVersion: 8}, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, 3*time.Minute)
+	r := newUpgradeCluster(t, raftcore.Version8)
 	external := startExternalRegistry(r)
 	external.registerAndVerify()
 	before := external.describeTopic()
 
-	for _, nodes := range [][]int{{1}, {2, 3}} {
-		r.rollingRestart("", nodes...)
-		r.must(r.checkRegistry("GET", "/schemas/ids/1", "", http.StatusOK, "F1"))
-		r.must(r.checkRegistry("POST", registerPath, registerBody, http.StatusUnprocessableEntity,
-			"is at version 8; upgrade all nodes, then run mrctl cluster finalize"))
-		external.registerAndVerify()
-	}
-
+	r.upgradeWithFullStop()
 	external.joinGroup()
-	r.runMrctl("", "cluster", "finalize")
-	testkit.Eventually(t, "node 1 has the new cluster version, and still refuses changes", func() error {
-		return r.checkRegistry("POST", registerPath, registerBody, http.StatusUnprocessableEntity, "another registry")
-	})
+	r.must(r.checkRegistry("GET", "/schemas/ids/1", "", http.StatusOK, "F1"))
+	r.must(r.checkRegistry("POST", registerPath, registerBody, http.StatusUnprocessableEntity, "another registry"))
 
 	external.registerAndVerify()
-	r.must(r.checkRegistry("GET", "/subjects/old/versions", "", http.StatusOK, "[1,2,3,4]"))
+	r.must(r.checkRegistry("GET", "/subjects/old/versions", "", http.StatusOK, "[1,2]"))
 	r.must(r.WaitHealthy(r.ctx))
 	if after := external.describeTopic(); after != before {
 		t.Errorf("topic %s after the upgrade has %s, want %s", schemasTopic, after, before)

@@ -22,9 +22,7 @@ func TestFeaturesWorkOnSealedRecords(t *testing.T) {
 	c.appendRecords(sealedEntries, 2000)
 	committed := c.writeTransactions()
 
-	c.restartToSeal()
-	c.must(c.WaitHealthy(c.ctx))
-	c.runMrctl("", "cluster", "finalize")
+	c.upgradeAndSeal()
 	c.awaitSealing("current")
 
 	testkit.Step(t, "transactions", func(t *testing.T) {
@@ -36,8 +34,7 @@ func TestFeaturesWorkOnSealedRecords(t *testing.T) {
 	testkit.Step(t, "queue", func(*testing.T) { c.workOffSealedRecords() })
 	testkit.Step(t, "pause", func(t *testing.T) {
 		c.runMrctl("", "cluster", "sealing", "--pause")
-		c.restartToSeal()
-		c.must(c.WaitHealthy(c.ctx))
+		c.rollingRestart(thisBuild, c.nodes...)
 		c.awaitSealing("paused")
 		if health := c.runMrctl("", "cluster", "health"); !strings.Contains(health, "sealing is paused") {
 			t.Errorf("health = %q, want a note about the pause", health)

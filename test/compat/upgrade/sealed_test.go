@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,17 +33,13 @@ var lastUnsealedRelease = lastReleaseWithout(raftcore.FeatureSealedFiles)
 // sealedCluster has a topic whose partitions hold one record per Raft entry.
 type sealedCluster struct {
 	*upgradeCluster
-	nodes  []int
 	lines  []string // by partition
 	groups []raftcore.GroupID
 }
 
-func newSealedCluster(t *testing.T, from release, dir string, nodes, partitions int) *sealedCluster {
+func newSealedCluster(t *testing.T, from raftcore.Version, dir string, nodes, partitions int) *sealedCluster {
 	cfg := localcluster.Config{Dir: dir, Nodes: nodes}
-	c := &sealedCluster{upgradeCluster: startOldRelease(t, from, cfg, 6*time.Minute), lines: make([]string, partitions)}
-	for id := range nodes {
-		c.nodes = append(c.nodes, id+1)
-	}
+	c := &sealedCluster{upgradeCluster: startOldRelease(t, from, cfg), lines: make([]string, partitions)}
 
 	c.runMrctl("", "topic", "create", "old", "--partitions", fmt.Sprint(partitions), "--replicas", fmt.Sprint(nodes))
 
@@ -94,22 +89,13 @@ func (c *sealedCluster) verifyRecords(topic string) {
 	}
 }
 
-// restartToSeal ends each node's segment, and starts this build without a delay for sealing.
-func (c *sealedCluster) restartToSeal() { c.restartToSealWith("") }
+var sealImmediately = []string{"--seal-after", "0"}
 
-// restartToSealWith is like restartToSeal, but starts the given binary; "" selects this build.
-func (c *sealedCluster) restartToSealWith(build string) {
-	for _, id := range c.nodes {
-		_, err := c.Stop(id)
-		c.must(err)
-		c.SetNodeBinary(id, build)
-		c.SetNodeFlags(id, []string{"--kafka-addr", c.kafkaAddrs[id], "--seal-after", "0"})
-		c.must(c.Start(id))
-		testkit.Eventually(c.t, "the node is ready", func() error {
-			return c.MrctlCommand(c.ctx, "--addr", c.ClientAddr(id), "read", "old", "--from", "end", "--to",
-				"end").Run()
-		}, sealingWait)
-	}
+// upgradeAndSeal upgrades with a full stop, which ends each node's segment. The new nodes seal
+// without a delay.
+func (c *sealedCluster) upgradeAndSeal() {
+	c.extraFlags = sealImmediately
+	c.upgradeWithFullStop()
 }
 
 func (c *sealedCluster) awaitSealing(state string) {
@@ -150,69 +136,50 @@ func (c *sealedCluster) countIndexKeys(dir string) engine.IndexKeyCounts {
 }
 
 func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
-	for _, from := range releasesWithout(raftcore.FeatureSealedFiles) {
-		t.Run(from.binDirName(), func(t *testing.T) {
-			t.Parallel()
-			c := newSealedCluster(t, from, t.TempDir(), 3, 4)
-			c.appendRecords(sealedEntries, 2000)
+	forEachRelease(t, releasesWithout(raftcore.FeatureSealedFiles), func(t *testing.T, from raftcore.Version) {
+		t.Parallel()
+		c := newSealedCluster(t, from, t.TempDir(), 3, 4)
+		c.appendRecords(sealedEntries, 2000)
 
-			c.restartToSeal()
-			c.awaitSealing("off")
-			c.appendRecords(10, 2000)
-			c.must(c.WaitHealthy(c.ctx))
-			c.rollingRestart(c.oldBinary, c.nodes...)
-			c.verifyRecords("old")
-			if _, err := os.Stat(c.sealedDir(1)); !errors.Is(err, fs.ErrNotExist) {
-				t.Fatalf("Stat(sealed) before finalizing = %v, want ErrNotExist", err)
+		c.upgradeAndSeal()
+		c.appendRecords(10, 2000)
+		c.awaitSealing("current")
+		c.verifyRecords("old")
+
+		// The conversion continues after a crash, if that has undone any of it.
+		c.must(c.KillAll())
+		c.must(c.StartAll())
+		c.must(c.WaitHealthy(c.ctx))
+		c.verifyRecords("old")
+		c.awaitSealing("current")
+		c.verifyRecords("old")
+
+		for _, id := range c.nodes {
+			c.stop(id)
+			if keys := c.countIndexKeys(c.DataDir(id)); c.hasRecordsInIndex(keys) || keys.Total > sealedEntries {
+				t.Errorf("the index of node %d has %+v, want few keys and no entries", id, keys)
 			}
-
-			c.restartToSeal()
-			c.must(c.WaitHealthy(c.ctx))
-			c.runMrctl("", "cluster", "finalize")
-			c.appendRecords(10, 2000)
-			c.awaitSealing("current")
-			c.verifyRecords("old")
-
-			// The conversion continues after a crash, if that has undone any of it.
-			c.must(c.KillAll())
-			c.must(c.StartAll())
-			c.must(c.WaitHealthy(c.ctx))
-			c.verifyRecords("old")
-			c.awaitSealing("current")
-			c.verifyRecords("old")
-
-			for _, id := range c.nodes {
-				_, err := c.Stop(id)
-				c.must(err)
-				if keys := c.countIndexKeys(c.DataDir(id)); c.hasRecordsInIndex(keys) || keys.Total > sealedEntries {
-					t.Errorf("the index of node %d has %+v, want few keys and no entries", id, keys)
-				}
-			}
-		})
-	}
+		}
+	})
 }
 
 // Until the upgrade is finalized, each build must read the files that the other one has sealed.
 func TestUpgradeKeepsSealedFiles(t *testing.T) {
-	for _, from := range releasesWith(raftcore.FeatureSealedFiles) {
-		t.Run(from.binDirName(), func(t *testing.T) {
-			t.Parallel()
-			c := newSealedCluster(t, from, t.TempDir(), 3, 2)
+	t.Parallel()
+	c := newSealedCluster(t, previousRelease, t.TempDir(), 3, 2)
+	c.extraFlags = sealImmediately
 
-			for _, build := range []string{c.oldBinary, "", c.oldBinary, ""} {
-				c.appendRecords(sealedEntries/4, 2000)
-				c.restartToSealWith(build)
-				c.must(c.WaitHealthy(c.ctx))
-				c.awaitSealing("current")
-				c.verifyRecords("old")
-			}
-
-			c.runMrctl("", "cluster", "finalize")
-			c.appendRecords(10, 2000)
-			c.restartToSeal()
-			c.verifyRecords("old")
-		})
+	for _, build := range []string{c.oldBinary, thisBuild, c.oldBinary, thisBuild} {
+		c.appendRecords(sealedEntries/4, 2000)
+		c.rollingRestart(build, c.nodes...)
+		c.awaitSealing("current")
+		c.verifyRecords("old")
 	}
+
+	c.finalize()
+	c.appendRecords(10, 2000)
+	c.rollingRestart(thisBuild, c.nodes...)
+	c.verifyRecords("old")
 }
 
 // The copy of a data directory can be incomplete, and a read error can be temporary.
@@ -220,8 +187,7 @@ func TestOnlyReplicaSurvivesAbsenceOfSealedFile(t *testing.T) {
 	t.Parallel()
 	c := newSealedCluster(t, lastUnsealedRelease, t.TempDir(), 1, 2)
 	c.appendRecords(sealedEntries, 2000)
-	c.restartToSeal()
-	c.runMrctl("", "cluster", "finalize")
+	c.upgradeAndSeal()
 	c.awaitSealing("current")
 
 	files, err := filepath.Glob(filepath.Join(c.sealedDir(1), "*"))
@@ -244,9 +210,7 @@ func TestTwoOfThreeNodesLoseSealedFiles(t *testing.T) {
 	t.Parallel()
 	c := newSealedCluster(t, lastUnsealedRelease, t.TempDir(), 3, 3)
 	c.appendRecords(sealedEntries, 2000)
-	c.restartToSeal()
-	c.must(c.WaitHealthy(c.ctx))
-	c.runMrctl("", "cluster", "finalize")
+	c.upgradeAndSeal()
 	c.awaitSealing("current")
 
 	for _, id := range c.nodes {

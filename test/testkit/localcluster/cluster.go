@@ -72,6 +72,8 @@ type Cluster struct {
 	advertisedPeerAddrs map[int]string
 	// binaryByNode holds the multiraftd binaries set by SetBinary, by node ID.
 	binaryByNode map[int]string
+	// mrctl is the binary set by SetMrctl.
+	mrctl string
 }
 
 // New chooses the ports of a cluster. It does not start any node.
@@ -155,6 +157,9 @@ func (c *Cluster) start(id int, modeFlags ...string) error {
 // SetBinary sets the multiraftd binary for later starts of node id. "" selects the one in
 // Config.Bin.
 func (c *Cluster) SetBinary(id int, multiraftd string) { c.binaryByNode[id] = multiraftd }
+
+// SetMrctl sets the mrctl binary for later commands. "" selects the one in Config.Bin.
+func (c *Cluster) SetMrctl(mrctl string) { c.mrctl = mrctl }
 
 // SetAdvertisedPeerAddr makes peers dial node id at addr, for example through a proxy. Call it
 // before the node's first start.
@@ -304,7 +309,7 @@ func addStderrToError(err error) error {
 
 // MrctlCommand returns an mrctl command for this cluster. The process is killed when ctx is done.
 func (c *Cluster) MrctlCommand(ctx context.Context, args ...string) *exec.Cmd {
-	return c.Command(ctx, "mrctl",
+	return c.config.Hosts.Command(ctx, 0, cmp.Or(c.mrctl, c.binaryPath("mrctl")),
 		slices.Concat([]string{"--addr", c.ClientAddrsFlagValue()}, c.config.MrctlFlags, args)...)
 }
 

@@ -45,6 +45,7 @@ func newSealingCluster(ctx context.Context, layout clusterLayout) (cluster, erro
 }
 
 func (c sealingCluster) useThisBuild() {
+	c.SetMrctl("")
 	for i, addr := range c.layout.clientAddrs {
 		c.SetBinary(i+1, "")
 		c.SetNodeFlags(i+1, []string{"--kafka-addr", addr, "--seal-after", "0"})
@@ -125,7 +126,8 @@ func statFiles(dir string) (files []fs.FileInfo, err error) {
 	return files, err
 }
 
-// convertingCluster starts with the last release without sealed files, and is upgraded before the cut.
+// convertingCluster starts with the last release without sealed files, and is upgraded with a full
+// stop before the cut.
 type convertingCluster struct{ sealingCluster }
 
 func newConvertingCluster(ctx context.Context, layout clusterLayout) (cluster, error) {
@@ -135,6 +137,7 @@ func newConvertingCluster(ctx context.Context, layout clusterLayout) (cluster, e
 	}
 
 	converting := convertingCluster{sealingCluster{c.(multiraftdCluster), layout}}
+	converting.SetMrctl(filepath.Join(layout.binDir, "v9", "mrctl"))
 	for id := 1; id <= serverCount; id++ {
 		converting.SetBinary(id, filepath.Join(layout.binDir, "v9", "multiraftd"))
 	}
@@ -144,14 +147,12 @@ func newConvertingCluster(ctx context.Context, layout clusterLayout) (cluster, e
 func (c convertingCluster) prepareCut(ctx context.Context) error {
 	c.useThisBuild()
 	for id := 1; id <= serverCount; id++ {
-		_, err := c.Stop(id)
-		if err := errors.Join(err, c.start(ctx)); err != nil {
+		if _, err := c.Stop(id); err != nil {
 			return err
 		}
 	}
-
-	if out, err := c.MrctlCommand(ctx, "cluster", "finalize").CombinedOutput(); err != nil {
-		return fmt.Errorf("mrctl cluster finalize: %w: %s", err, out)
+	if err := c.start(ctx); err != nil {
+		return err
 	}
 
 	err := c.sealingCluster.prepareCut(ctx)
