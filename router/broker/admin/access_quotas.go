@@ -29,6 +29,12 @@ func (s *AccessAdmin) AlterQuota(
 		return nil, err
 	}
 
+	// The byte rates of a user are part of the user's record, and the audit log shows them in that form.
+	if changesOnlyUserRecord(c) {
+		resp, err := s.AlterUser(ctx, byteRateChange(c))
+		return &multiraftv1.AlterQuotaResponse{Revision: resp.GetRevision()}, err
+	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterQuotaResponse, error) {
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
@@ -43,6 +49,15 @@ func (s *AccessAdmin) AlterQuota(
 
 func (s *AccessAdmin) checkQuotaChange(c quotaspec.Change) error {
 	return request.ClientError(s.deps.Backend, metadata.ValidateQuotaEntity(c.Entity, s.deps.Backend.Version()))
+}
+
+func changesOnlyUserRecord(c quotaspec.Change) bool {
+	for k := range c.Values { // the order does not matter
+		if !k.IsByteRate() {
+			return false
+		}
+	}
+	return !c.HasClientID
 }
 
 // byteRateChange returns the change to the user's record, for an entity without a client ID.
