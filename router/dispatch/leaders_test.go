@@ -195,7 +195,7 @@ func TestAnnouncementsRepeatOnlyToAffectedPeer(t *testing.T) {
 	r.tick(4 * electionTimeoutTicksDefault)
 
 	r.proposeCommand(&metav1.Command{
-		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "u"}}},
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: newJoiningNode("u")}},
 	})
 	r.tick(electionTimeoutTicksDefault)
 

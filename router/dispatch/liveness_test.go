@@ -22,13 +22,13 @@ func (r *coreFixture) tick(n int) {
 func (r *coreFixture) addSecondNode(t *testing.T) {
 	t.Helper()
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		Node: newRegisteredNode(1)}}})
 
 	// Wait for the Controller to record the voters of the metadata Raft group. No node can join
 	// before that.
 	r.tick(4 * electionTimeoutTicksDefault)
 	res := r.proposeCommand(&metav1.Command{
-		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}},
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: newJoiningNode("t")}},
 	})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
 		t.Fatalf("JoinNode proposal = %+v, want node ID 2", res)

@@ -240,7 +240,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	r := newCoreFixture(t)
 	for id := uint64(1); id <= 2; id++ {
 		r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-			Node: &metav1.Node{NodeId: id, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+			Node: newRegisteredNode(id)}}})
 	}
 
 	r.createTopic("t", 4) // two partitions on this node, two on the other
@@ -289,7 +289,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 	r := newCoreFixture(t)
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		Node: newRegisteredNode(1)}}})
 	before := r.core.Table()
 	r.createTopic("t", 200)
 
@@ -313,7 +313,7 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	r := newCoreFixture(t)
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		Node: newRegisteredNode(1)}}})
 	r.createTopic("t", 1)
 
 	g := r.core.Table().Groups()[1]
@@ -337,7 +337,7 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 func TestMessagesDroppedDuringReplicaCreation(t *testing.T) {
 	r := newCoreFixture(t)
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
-		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		Node: newRegisteredNode(1)}}})
 	r.createTopic("t", 1)
 
 	birth := newRouter(r.core.cfg)
@@ -528,4 +528,14 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 		t.Errorf("300 peer failure notices logged %q and counted %d, want one message and 300",
 			log.messages, r.counters.PeerReplicaFailed.Load())
 	}
+}
+
+func newRegisteredNode(id uint64) *metav1.Node {
+	n := newJoiningNode("s")
+	n.NodeId, n.StartNumber, n.ClientAddr, n.PeerAddr = id, 1, "a", "b"
+	return n
+}
+
+func newJoiningNode(storeID string) *metav1.Node {
+	return &metav1.Node{StoreId: storeID, Rules: uint32(raftcore.OldestRunningVersion)}
 }

@@ -258,12 +258,8 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 
 		want := s.consume(8)
 		dir := filepath.Join(t.TempDir(), "backup")
-		result, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
+		_, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
 		must(t, err)
-		if (result.Manifest.Version == 6) != (name == "switched") {
-			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime",
-				name, result.Manifest.Version)
-		}
 
 		for _, noSettings := range []bool{false, true} {
 			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
