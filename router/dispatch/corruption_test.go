@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -18,9 +17,7 @@ import (
 // replica on node 1 runs.
 func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
 	r := newClusterFixture(t)
-	r.clusterVersionGate = actors.NewVersionGate(raftcore.OldestRunningVersion, nil)
 	r.startCoreAndElectLeaders()
-	r.mustApplyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.OldestRunningVersion, "c"))
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef"), Away: []uint64{4}}}})
 	topic, _ := r.core.Table().Meta.TopicByName("t")

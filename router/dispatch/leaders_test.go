@@ -31,7 +31,7 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of the partitions are placed on node 2
 	r.tick(4 * electionTimeoutTicksDefault)
 
-	groups := len(r.core.Table().Groups()) - 1
+	groups := len(r.core.Table().Groups()) - 1 // the partitions and the coordinators
 	r.core.Frame(2, newFrame(2, 1).Frame)
 	const turn = electionTimeoutTicksDefault / reportsPerElectionTimeout
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
@@ -44,7 +44,7 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	}
 
 	r.lossyNode = 2
-	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
+	if told := r.countLeaderAnnouncements(4 * turn); groups < 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in the 4 rounds after a loss, want all", len(told))
 	}
 

@@ -10,10 +10,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// undeleteFixture is a clusterFixture that supports undeleting topics. Topic 1 has one partition,
-// on this node.
+// undeleteFixture is a clusterFixture with a topic that has one partition, on this node.
 type undeleteFixture struct {
 	*clusterFixture
+	topicID    uint64
 	group      raftcore.GroupID
 	nextOffset raftcore.Offset
 }
@@ -21,9 +21,10 @@ type undeleteFixture struct {
 func newUndeleteFixture(t *testing.T) *undeleteFixture {
 	t.Helper()
 	r := &undeleteFixture{clusterFixture: newClusterFixture(t)}
-	r.clusterVersionGate = actors.NewVersionGate(raftcore.OldestRunningVersion, nil)
 	r.simulatePowerLoss(func(n int) int { return n })
 	r.group = r.createPartition("t")
+	topic, _ := r.core.Table().Meta.TopicByName("t")
+	r.topicID = topic.GetTopicId()
 	r.appendRecord()
 	return r
 }
@@ -45,14 +46,16 @@ func (r *undeleteFixture) appendRecord() {
 func (r *undeleteFixture) deleteTopic() {
 	r.t.Helper()
 	r.mustApplyMetadataCommand(&metav1.Command{
-		Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true, TimeMs: 1}},
+		Command: &metav1.Command_DeleteTopic{
+			DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true, TimeMs: 1},
+		},
 	})
 }
 
 func (r *undeleteFixture) undeleteTopic() {
 	r.t.Helper()
 	r.mustApplyMetadataCommand(&metav1.Command{
-		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}},
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: r.topicID}},
 	})
 	r.tick(2 * electionTimeoutTicksDefault)
 }
@@ -93,7 +96,7 @@ func TestPurgingDeletedTopicRemovesReplica(t *testing.T) {
 	r := newUndeleteFixture(t)
 	r.deleteTopic()
 	r.mustApplyMetadataCommand(&metav1.Command{
-		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}},
+		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: r.topicID}},
 	})
 	if id, data := r.readStoredReplica(r.group); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("replica of a purged topic: stored %+v, has data %v, reported deleted %v, want a tombstone, "+
@@ -130,8 +133,8 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 	r.kv.beforeCommit = func() {
 		r.kv.beforeCommit = r.runUntilIdle
 		for _, c := range []*metav1.Command{
-			{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true}}},
-			{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}},
+			{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}},
+			{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: r.topicID}}},
 		} {
 			r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(marshalCommand(t, c))})
 			r.runUntilIdle()
@@ -169,9 +172,10 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 	says := func(deleted bool, missedTo func(int64) bool) {
 		t.Helper()
 		shared := &routerState{cfg: r.core.cfg}
-		if got := shared.isTopicPermanentlyDeleted(1); got != deleted || !missedTo(shared.topicUnreadableUntil(1)) {
+		until := shared.topicUnreadableUntil(r.topicID)
+		if got := shared.isTopicPermanentlyDeleted(r.topicID); got != deleted || !missedTo(until) {
 			t.Errorf("isTopicPermanentlyDeleted() = %v, want %v; topicUnreadableUntil() = %d, want the far future if "+
-				"soft-deleted, the undelete time if undeleted, else 0", got, deleted, shared.topicUnreadableUntil(1))
+				"soft-deleted, the undelete time if undeleted, else 0", got, deleted, until)
 		}
 	}
 
@@ -179,12 +183,12 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 	r.deleteTopic()
 	says(false, func(ms int64) bool { return ms > 1<<60 })
 	r.mustApplyMetadataCommand(&metav1.Command{
-		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, TimeMs: 7}},
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: r.topicID, TimeMs: 7}},
 	})
 	says(false, func(ms int64) bool { return ms == 7 })
 	r.deleteTopic()
 	r.mustApplyMetadataCommand(&metav1.Command{
-		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}},
+		Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: r.topicID}},
 	})
 	says(true, func(ms int64) bool { return ms == 0 })
 }

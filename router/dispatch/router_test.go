@@ -32,8 +32,7 @@ type coreFixture struct {
 	panicOnClockRead    bool
 	logger              *slog.Logger // nil discards the log
 	quiescenceEnabled   bool
-	clusterVersionGate  *actors.Gate // sets the cluster version; nil means version 2
-	commitBytesMax      int          // bytes per commit; 0 means the default
+	commitBytesMax      int // bytes per commit; 0 means the default
 	onControl           func(raftcore.NodeID, *raftv1.Control)
 	lossyNode           uint64 // the node for which Config.TakeControlLoss returns true
 	messageLosses       uint64 // the result of Config.MessageLosses
@@ -134,7 +133,6 @@ func (r *coreFixture) spawnCore() {
 			Counters:  &actors.Counters{},
 			Core:      &raftcore.Counters{},
 			GoesQuiet: r.quiescenceEnabled,
-			Gate:      r.clusterVersionGate,
 			Logger:    cmp.Or(r.logger, slog.New(slog.DiscardHandler)),
 		},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,

@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func purgeCommand() *metav1.Command {
-	return &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}}
+func (r *undeleteFixture) purgeCommand() *metav1.Command {
+	purge := &metav1.DropDeleted{TopicId: r.topicID}
+	return &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: purge}}
 }
 
 // wantTombstone lets the Router check its tombstones, and compares the stored record of the replica.
@@ -39,7 +40,7 @@ func TestTombstoneStaysUntilTopicIsPurged(t *testing.T) {
 	r.simulatePowerLoss(func(n int) int { return n })
 	r.wantTombstone("after a restart", true)
 
-	r.mustApplyMetadataCommand(purgeCommand())
+	r.mustApplyMetadataCommand(r.purgeCommand())
 	r.wantTombstone("after the purge", false)
 
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{
@@ -53,7 +54,7 @@ func TestTombstoneRemovalSurvivesPowerLoss(t *testing.T) {
 	for kept, unsynced := 0, 0; kept <= unsynced; kept++ {
 		r := newUndeleteFixture(t)
 		r.deleteTopic()
-		r.mustApplyMetadataCommand(purgeCommand())
+		r.mustApplyMetadataCommand(r.purgeCommand())
 		r.wantTombstone("before the deletion is confirmed", true)
 		r.confirmDeletion(metadata.Removal{Group: r.group, Replica: 1})
 		r.wantTombstone("after the confirmation", false)
