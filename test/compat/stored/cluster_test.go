@@ -164,7 +164,8 @@ func (c *cluster) writeToEveryGroup(want *contents, version raftcore.Version) {
 	after := c.awaitAgreement()
 	for group, old := range before {
 		if now := after[group]; now.GetApplied() <= old.GetApplied() || now.GetVersion() != uint32(version) {
-			c.t.Errorf("Raft group %d took no write at cluster version %d:\nbefore: %v\nafter: %v", group, version, old, now)
+			c.t.Errorf("Raft group %d took no write at cluster version %d:\nbefore: %v\nafter: %v",
+				group, version, old, now)
 		}
 	}
 }
@@ -178,7 +179,8 @@ func (c *cluster) commitOnEveryCoordinator(want *contents, groupPrefix string) {
 		group := fmt.Sprint(groupPrefix, "-", i)
 		coordinator := xxhash.Sum64String(group) % metadata.CoordinatorCountDefault
 		if !written[coordinator] {
-			c.must(c.client.CommitOffsets(c.ctx, group, &multiraftv1.OffsetToCommit{TopicId: plain.GetTopicId(), Offset: 1}))
+			offset := &multiraftv1.OffsetToCommit{TopicId: plain.GetTopicId(), Offset: 1}
+			c.must(c.client.CommitOffsets(c.ctx, group, offset))
 			written[coordinator] = true
 			want.Offsets[group] = 1
 		}

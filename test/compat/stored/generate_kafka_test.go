@@ -51,7 +51,8 @@ func (g *generator) writeCompressedBatches() {
 	compressed := g.Data.Topics["compressed"]
 	value := strings.Repeat("compressible ", 40)
 	for _, codec := range []kgo.CompressionCodec{
-		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(),
+		kgo.Lz4Compression(), kgo.ZstdCompression(),
 	} {
 		cl := g.kafkaClient(kgo.ProducerBatchCompression(codec))
 		compressed.add(g.produce(cl, "compressed", "a", value, "b", value, "c", ""))
@@ -169,7 +170,8 @@ func (g *generator) runJobs() {
 	jobs, producer := g.Data.Topics["jobs"], g.kafkaClient()
 	jobs.add(g.produce(producer, "jobs", "a", "good", "b", "bad"))
 
-	worker := g.kafkaClient(kgo.ShareGroup(queueName), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(100*time.Millisecond))
+	worker := g.kafkaClient(kgo.ShareGroup(queueName), kgo.ConsumeTopics("jobs"),
+		kgo.FetchMaxWait(100*time.Millisecond))
 	for range g.Data.Queue.Waiting + 2 {
 		fetches := worker.PollRecords(g.ctx, 1)
 		g.must(fetches.Err())

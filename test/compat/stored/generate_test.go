@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
@@ -367,9 +366,9 @@ func (g *generator) deleteTopics() {
 // killWithUncommittedEntries kills node 2, lets node 1 append entries that it cannot commit, and
 // then kills node 1.
 func (g *generator) killWithUncommittedEntries() {
-	cl, err := client.Open(client.Config{Addrs: []string{g.cluster.ClientAddr(1)}})
+	appender, err := g.cluster.OpenAppender(g.ctx, "tail")
 	g.must(err)
-	defer func() { g.must(cl.Close()) }()
+	defer func() { g.must(appender.Close()) }()
 
 	tail := g.Data.Topics["tail"]
 	tail.Unacknowledged = "unacknowledged"
@@ -384,8 +383,8 @@ func (g *generator) killWithUncommittedEntries() {
 	var appends sync.WaitGroup
 	for p := range tail.Partitions {
 		appends.Go(func() {
-			if _, err := cl.AppendOnce(ctx, "tail", p, client.Record{Value: []byte(tail.Unacknowledged)}); err == nil {
-				g.t.Errorf("AppendOnce(partition %d) succeeded without a quorum", p)
+			if err := appender.Append(ctx, p, []byte(tail.Unacknowledged)); err == nil {
+				g.t.Errorf("Append(partition %d) succeeded without a quorum", p)
 			}
 		})
 	}

@@ -78,7 +78,8 @@ func TestFixtureHasUnappliedEntries(t *testing.T) {
 			}
 		}
 
-		t.Logf("%d Raft groups: node 1 has unapplied entries in %d, and node 3 lags in %d", len(first), unapplied, lagging)
+		t.Logf("%d Raft groups: node 1 has unapplied entries in %d, and node 3 lags in %d",
+			len(first), unapplied, lagging)
 		if unapplied == 0 || lagging == 0 {
 			t.Error("want both unapplied entries and lagging replicas")
 		}
@@ -128,7 +129,8 @@ func TestRestoreBackup(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, f *fixture) {
 		testkit.WithFakeClockAt(t, f.KilledAt, func(t *testing.T) {
 			remote := t.TempDir()
-			c := connect(t, nodes.Start(t, nodeCount, func(cfg *node.Config) { f.addRemoteStorage(t, cfg, remote) }).Cluster)
+			target := nodes.Start(t, nodeCount, func(cfg *node.Config) { f.addRemoteStorage(t, cfg, remote) })
+			c := connect(t, target.Cluster)
 
 			_, err := backup.Restore(c.ctx, c.client, backup.RestoreOptions{Dir: filepath.Join(f.dir, backupDir)})
 			c.must(err)
@@ -146,7 +148,8 @@ func TestRecoverFromOneNode(t *testing.T) {
 	}
 
 	forEachRelease(t, func(t *testing.T, f *fixture) {
-		command := exec.CommandContext(t.Context(), daemon, "recover", "--data-dir", f.dataDir(1), "--lost", "2,3", "--apply")
+		command := exec.CommandContext(t.Context(), daemon,
+			"recover", "--data-dir", f.dataDir(1), "--lost", "2,3", "--apply")
 		if out, err := command.CombinedOutput(); err != nil {
 			t.Fatalf("multiraftd recover: %v: %s", err, out)
 		}

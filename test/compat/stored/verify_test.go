@@ -147,7 +147,8 @@ func (c *cluster) verifySequences(want map[int64]int32) {
 		return
 	}
 
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.Dialer(testkit.NetworkOf(c.t).DialContext))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Configs[1].KafkaAddrs...),
+		kgo.Dialer(testkit.NetworkOf(c.t).DialContext))
 	c.must(err)
 	defer cl.Close()
 

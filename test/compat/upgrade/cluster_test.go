@@ -186,7 +186,8 @@ func (r *upgradeCluster) wantRefusedStart(build string, id int, text string) {
 	r.t.Helper()
 	r.start(build, id)
 	if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), text) {
-		r.t.Fatalf("node %d exited with status %d, %v, want 3 and %q in the log:\n%s", id, code, err, text, r.LogTail(id))
+		r.t.Fatalf("node %d exited with status %d, %v, want 3 and %q in the log:\n%s",
+			id, code, err, text, r.LogTail(id))
 	}
 }
 
@@ -210,7 +211,7 @@ func (r *upgradeCluster) output(cmd *exec.Cmd, stdin string) string {
 
 	out, err := cmd.Output()
 	if err != nil {
-		r.t.Fatalf("%s %v: %v, %s%s", cmd.Path, cmd.Args[1:], err, out, &stderr)
+		r.t.Fatalf("%s %v failed: %v, %s%s", cmd.Path, cmd.Args[1:], err, out, &stderr)
 	}
 	return string(out)
 }
@@ -290,7 +291,9 @@ func (r *upgradeCluster) clusterVersion() raftcore.Version {
 
 func (r *upgradeCluster) awaitClusterVersion(want raftcore.Version) {
 	r.t.Helper()
-	testkit.Eventually(r.t, fmt.Sprint("the cluster version is ", want), func() bool { return r.clusterVersion() == want })
+	testkit.Eventually(r.t, fmt.Sprint("the cluster version is ", want), func() bool {
+		return r.clusterVersion() == want
+	})
 }
 
 func (r *upgradeCluster) finalize() {

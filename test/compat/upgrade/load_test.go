@@ -87,11 +87,12 @@ type loadWriter struct {
 }
 
 func (w *loadWriter) run(ctx context.Context) {
+	tick := time.Tick(loadInterval)
 	for i := 0; ctx.Err() == nil; i++ {
 		if w.err = w.write(fmt.Append(nil, i)); w.err != nil {
 			return
 		}
 		fmt.Fprintln(&w.acknowledged, i)
-		time.Sleep(loadInterval)
+		<-tick
 	}
 }

@@ -36,7 +36,9 @@ func TestFullStopKeepsMirror(t *testing.T) {
 	r.upgradeWithFullStop()
 	source.runMrctl("second\n", "append", "orders")
 	copier = startCopier()
-	testkit.Eventually(t, "the new copier has caught up", func() bool { return r.readTopic("orders") == "first\nsecond\n" })
+	testkit.Eventually(t, "the new copier has caught up", func() bool {
+		return r.readTopic("orders") == "first\nsecond\n"
+	})
 	r.runMrctl("", "mirror", "promote", "--source", properties, "--all", "--quiet", "1s")
 	r.must(copier.Stop())
 

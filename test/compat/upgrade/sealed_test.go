@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
@@ -59,7 +58,7 @@ func (c *sealedCluster) hasRecordsInIndex(keys engine.IndexKeyCounts) bool {
 
 // appendRecords alternates between records that earlier releases keep in the index and in the journal.
 func (c *sealedCluster) appendRecords(count, largeBytes int) {
-	producer, err := client.Open(client.Config{Addrs: strings.Split(c.ClientAddrsFlagValue(), ",")})
+	producer, err := c.OpenAppender(c.ctx, "old")
 	c.must(err)
 	defer func() { c.must(producer.Close()) }()
 
@@ -67,7 +66,7 @@ func (c *sealedCluster) appendRecords(count, largeBytes int) {
 		var lines strings.Builder
 		for i := range count {
 			value := fmt.Sprintf("%d %d %d %s", p, len(c.lines[p]), i, strings.Repeat("x", i%2*largeBytes))
-			if _, err := producer.AppendOnce(ctx, "old", p, client.Record{Value: []byte(value)}); err != nil {
+			if err := producer.Append(ctx, p, []byte(value)); err != nil {
 				return err
 			}
 			lines.WriteString(value + "\n")
