@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -43,7 +44,7 @@ func (f *fixture) runningVersion() raftcore.Version {
 
 // inspectReplicas returns the stored state of a stopped node's replicas.
 func (f *fixture) inspectReplicas(t *testing.T, id raftcore.NodeID) map[raftcore.GroupID]store.ReplicaSummary {
-	kv, err := node.OpenOffline(f.dataDir(id), false)
+	kv, err := datadir.OpenOffline(f.dataDir(id), false)
 	testkit.Must(t, err)
 	view, err := kv.View()
 	testkit.Must(t, err)
