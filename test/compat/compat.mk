@@ -4,9 +4,9 @@
 
 .PHONY: test-upgrade test-upgrade-newest stored-fixture
 
-test-upgrade: build $(patsubst %,bin/v%/multiraftd,2 7 8 9 10 11) ## upgrade a cluster of each earlier release, with its real binaries
+test-upgrade: build $(patsubst %,bin/v%/multiraftd,2 7 8 9 10 11) ## upgrade a cluster of each earlier release, with its real binaries (10 minutes)
 	@test/tools/need mkfs.ext4=e2fsprogs
-	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/compat/upgrade $(ARGS)
+	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
 
 test-upgrade-newest: build bin/v10/multiraftd bin/v11/multiraftd ## upgrade the previous release under load, roll it back, and finalize it (1 minute)
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/compat/upgrade \

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/compat/appender"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -366,9 +367,9 @@ func (g *generator) deleteTopics() {
 // killWithUncommittedEntries kills node 2, lets node 1 append entries that it cannot commit, and
 // then kills node 1.
 func (g *generator) killWithUncommittedEntries() {
-	appender, err := g.cluster.OpenAppender(g.ctx, "tail")
+	producer, err := appender.Open(g.ctx, []string{g.cluster.ClientAddr(1)}, "tail")
 	g.must(err)
-	defer func() { g.must(appender.Close()) }()
+	defer func() { g.must(producer.Close()) }()
 
 	tail := g.Data.Topics["tail"]
 	tail.Unacknowledged = "unacknowledged"
@@ -383,7 +384,7 @@ func (g *generator) killWithUncommittedEntries() {
 	var appends sync.WaitGroup
 	for p := range tail.Partitions {
 		appends.Go(func() {
-			if err := appender.Append(ctx, p, []byte(tail.Unacknowledged)); err == nil {
+			if err := producer.Append(ctx, p, []byte(tail.Unacknowledged)); err == nil {
 				g.t.Errorf("Append(partition %d) succeeded without a quorum", p)
 			}
 		})

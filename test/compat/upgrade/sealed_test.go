@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
+	"github.com/multiraftd/multiraftd/test/compat/appender"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -58,7 +59,7 @@ func (c *sealedCluster) hasRecordsInIndex(keys engine.IndexKeyCounts) bool {
 
 // appendRecords alternates between records that earlier releases keep in the index and in the journal.
 func (c *sealedCluster) appendRecords(count, largeBytes int) {
-	producer, err := c.OpenAppender(c.ctx, "old")
+	producer, err := appender.Open(c.ctx, strings.Split(c.ClientAddrsFlagValue(), ","), "old")
 	c.must(err)
 	defer func() { c.must(producer.Close()) }()
 

@@ -1,4 +1,4 @@
-package localcluster
+package appender
 
 import (
 	"context"
@@ -15,18 +15,17 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// Appender appends single records to one topic with plain gRPC calls. Unlike the Go client, it works
-// with the nodes of every release. It is safe for concurrent use.
+// Appender appends single records to one topic. It is safe for concurrent use.
 type Appender struct {
 	topicID uint64
-	conns   []*grpc.ClientConn // in the order of the node IDs
+	conns   []*grpc.ClientConn
 }
 
-// OpenAppender connects to the bootstrap nodes, and looks up the topic on node 1.
-func (c *Cluster) OpenAppender(ctx context.Context, topic string) (*Appender, error) {
+// Open connects to the client addresses of the nodes, and looks up the topic on the first one.
+func Open(ctx context.Context, addrs []string, topic string) (*Appender, error) {
 	a := new(Appender)
-	for id := 1; id <= c.config.Nodes; id++ {
-		conn, err := grpc.NewClient(c.ClientAddr(id), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	for _, addr := range addrs {
+		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			return nil, errors.Join(err, a.Close())
 		}
