@@ -12,7 +12,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/httpapi"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 )

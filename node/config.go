@@ -20,7 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )

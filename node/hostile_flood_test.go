@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 // useFullSizeFloods is true if the environment variable HOSTILE_FULL is set, which selects large

@@ -8,9 +8,9 @@ import (
 	"net/http/pprof"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/node/console"
-	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
+	"github.com/multiraftd/multiraftd/node/internal/console"
+	"github.com/multiraftd/multiraftd/node/internal/httpapi"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )

@@ -20,9 +20,9 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/node/datadir"
-	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/node/internal/diskmonitor"
+	"github.com/multiraftd/multiraftd/node/internal/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
@@ -35,11 +35,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/grpcapi"
 	"github.com/multiraftd/multiraftd/router/kafka"
-	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport"
 )
 

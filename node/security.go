@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/scram"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 	"github.com/multiraftd/multiraftd/router/grpcapi"
-	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
 // securitySetup sets up a node's TLS certificates, authentication, authorization and audit log

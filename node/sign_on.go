@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 )
 
 // OIDCConfig lets users sign in to the web console with OpenID Connect. It requires Config.OAuth, which

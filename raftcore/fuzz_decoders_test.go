@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // unmarshalKnownFields unmarshals data into m, discarding unknown fields, and reports success.

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 func mustMarshal(t testing.TB, m proto.Message) []byte {

@@ -20,7 +20,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 func newRaftGRPCClient(t *testing.T, n *testNode) raftv1.RaftServiceClient {

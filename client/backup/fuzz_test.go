@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // exampleManifest returns a manifest with topic configs, several segments and empty partitions.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // batchWithNullAndEmptyFields returns a batch at offset 100 whose records cover null and empty keys

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // allocBytesPerInputByte is how many bytes decoding may allocate per input byte. The limit is high

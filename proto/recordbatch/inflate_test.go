@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // compressLikeKafkaClient compresses the records of b without using Compress, as a Kafka client

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 func TestToCreateTimeKeepsTimestamps(t *testing.T) {

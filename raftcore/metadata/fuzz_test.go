@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // fuzzRunner turns fuzz input into commands and applies them to two replicas, one of which

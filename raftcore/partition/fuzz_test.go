@@ -8,10 +8,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // encodeProducerSession encodes a producer's deduplication state in its stored format. window lists

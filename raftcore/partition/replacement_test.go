@@ -7,10 +7,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // newCompactableFixture returns a partition with the offsets [0, 12) in four entries of three

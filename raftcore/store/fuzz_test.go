@@ -12,11 +12,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // roundTripByRecordType maps each type of stored record to a function that decodes such a record

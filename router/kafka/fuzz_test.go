@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // allocPerInputByteMax limits the bytes that decoding may allocate per input byte. It is high

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 )
 
 // authenticateBearer authenticates the connection with an OAuth token. The session lasts until the

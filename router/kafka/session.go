@@ -17,9 +17,9 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 	"github.com/multiraftd/multiraftd/router/broker/logins"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
-	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
 // authSession holds the authentication state of one connection and runs its SASL exchange.

@@ -40,7 +40,8 @@ var prohibitions = []prohibition{
 	{"examples/...", "cmd/... mirror/... router/... registry/... actors/... transport/... raftcore/... internal/...",
 		"", "an example uses only the packages that applications need"},
 	{"cmd/mrbench/load", product, "", "the load generator knows only its Producer interface"},
-	{"node/httpapi", "router/... actors/... raftcore/...", "", "the HTTP API is a client of the gRPC services"},
+	{"node/internal/httpapi", "router/... actors/... raftcore/...", "",
+		"the HTTP API is a client of the gRPC services"},
 	{"node/... router/...", "mirror/... client/...", "", "a node is not a client"},
 
 	{"mirror", "mirror/copier", "", "the commands and the copier share only package clusters"},

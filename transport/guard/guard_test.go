@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 func TestPartialMessageLimitClosesOldest(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 func gzipped(t testing.TB, b []byte) []byte {

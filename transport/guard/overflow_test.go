@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/tap"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 const operatorMethod, nodeMethod = "/any.Operators/Look", "/any.Nodes/Pass"

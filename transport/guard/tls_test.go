@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 	"github.com/multiraftd/multiraftd/test/testkit/memnet"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 

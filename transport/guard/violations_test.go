@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
+	"github.com/multiraftd/multiraftd/test/testkit/guardtest"
 )
 
 // testService has one unary and two streaming methods. The method Hold keeps its first message in

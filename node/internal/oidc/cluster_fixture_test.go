@@ -20,7 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
-	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/router/access/tokens"
 )
 
 const (

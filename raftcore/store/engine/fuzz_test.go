@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 var roundTripByEngineRecord = map[string]func(value []byte) (again []byte, err error){

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
 
 // FuzzScanLog checks that scanning an arbitrary Pebble WAL file never panics or reports valid data
