@@ -19,7 +19,7 @@ import (
 // partition leaders. It never forwards appends or reads, because the client would then never learn
 // where the leader is. Use reason.FromError to classify its errors.
 type Direct struct {
-	*directAdmin // adds the admin operations, such as CreateTopic
+	*admin.Direct // adds the admin operations, such as CreateTopic
 
 	broker             *Broker
 	deps               *request.Deps
@@ -27,14 +27,11 @@ type Direct struct {
 	largeRequestBuffer *flow.BufferLimiter
 }
 
-// directAdmin keeps the embedded field of Direct unexported.
-type directAdmin = admin.Direct
-
 // NewDirect returns a new Direct. requestBytesMax limits the total size of buffered requests; one
 // client host may use half of it.
 func (b *Broker) NewDirect(requestBytesMax int) *Direct {
 	return &Direct{
-		directAdmin:        b.directAdmin,
+		Direct:             b.directAdmin,
 		broker:             b,
 		deps:               b.deps,
 		requestBuffer:      flow.NewBufferLimiter(requestBytesMax),

@@ -9,16 +9,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
-// This file has the status queries of the console, whose public Config has only the Services.
-
-// These aliases name the types that the queries return.
-type (
-	Standing = inspect.Standing // the status summary of a Raft group
-	Survey   = inspect.Survey   // the status of every live node and every Raft group
-)
+// This file has the status queries of the console.
 
 // Standing returns a status summary of g (leader, offsets and size) from this node's replica.
-func (s *serviceDeps) Standing(g raftcore.GroupID) (Standing, bool) {
+func (s *serviceDeps) Standing(g raftcore.GroupID) (inspect.Standing, bool) {
 	return s.broker.StatusReporter.RaftGroupSummary(g)
 }
 
@@ -34,13 +28,13 @@ func (s *Services) TransferReason(g raftcore.GroupID) leadership.Reason {
 }
 
 // StandingHere returns the status summary of each replica on this node, ordered by Raft group.
-func (s *serviceDeps) StandingHere() []Standing {
+func (s *serviceDeps) StandingHere() []inspect.Standing {
 	return s.broker.StatusReporter.LocalRaftGroupSummaries()
 }
 
 // Survey returns the status of every live node and the status summary of every Raft group. It does
 // not check permissions: the caller must filter what it shows.
-func (s *serviceDeps) Survey(ctx context.Context) *Survey {
+func (s *serviceDeps) Survey(ctx context.Context) *inspect.Survey {
 	return s.broker.StatusReporter.QueryAllNodes(withRequestOrigin(ctx))
 }
 

@@ -42,8 +42,8 @@ var dependencyRules = []dependencyRule{
 	},
 	{
 		restrictedImports: "github.com/cockroachdb/pebble/v2/...",
-		allowedImporters:  "raftcore/store/disk/... node",
-		reason:            "only the store accesses the disk; node may pass it a file system",
+		allowedImporters:  "raftcore/store/disk/... node node/internal/diskmonitor",
+		reason:            "only the store accesses the disk; node may pass it a file system, and measure the disk",
 	},
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
 		reason: "other packages use a narrow tracer interface, which the simulator omits"},

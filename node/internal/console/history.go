@@ -10,7 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
-	"github.com/multiraftd/multiraftd/router/grpcapi"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
 const (
@@ -31,7 +31,7 @@ type clusterEvent struct {
 // endOffsetsSample holds the end offsets and leaders of Raft groups at one time.
 type endOffsetsSample struct {
 	at                time.Time
-	raftGroupStatuses []grpcapi.Standing // sorted by Raft group ID
+	raftGroupStatuses []inspect.Standing // sorted by Raft group ID
 }
 
 // activityHistory holds the recent cluster events and end offsets that this node has observed.
@@ -113,7 +113,7 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 // recordLeaderChanges adds events for the Raft groups whose leader has changed. Raft groups with
 // the same old leader, new leader and reason share one event.
 func (l *activityHistory) recordLeaderChanges(
-	before, now []grpcapi.Standing, at time.Time, reasonOf func(raftcore.GroupID) leadership.Reason,
+	before, now []inspect.Standing, at time.Time, reasonOf func(raftcore.GroupID) leadership.Reason,
 ) {
 	type move struct {
 		from, to raftcore.NodeID

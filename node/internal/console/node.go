@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/grpcapi"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
 // nodePage is the template data of a node's page.
@@ -74,7 +74,7 @@ const (
 // replicaRow is one replica on a node.
 type replicaRow struct {
 	partitionName
-	grpcapi.Standing
+	inspect.Standing
 	HasStatus bool   // Standing is known
 	State     string // empty if the replica has not been queried yet
 }

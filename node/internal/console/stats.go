@@ -10,7 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/grpcapi"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 )
 
 // clusterStats summarizes all nodes and topics. It keeps only totals for each topic, because there
@@ -21,7 +21,7 @@ type clusterStats struct {
 	LeaderlessPartitions int
 	RecordsPerSecond     float64
 	Bytes                int64
-	raftGroupStatuses    []grpcapi.Standing // sorted by Raft group ID
+	raftGroupStatuses    []inspect.Standing // sorted by Raft group ID
 	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
 	remoteBytes          map[raftcore.GroupID]int64
 	oldestTransactions   map[raftcore.GroupID]*multiraftv1.OldestTransaction
@@ -145,12 +145,12 @@ func (f *clusterStats) statsOf(t *metav1.Topic) topicStats {
 	return topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1}
 }
 
-func findRaftGroupStatus(all []grpcapi.Standing, g raftcore.GroupID) (grpcapi.Standing, bool) {
-	i, ok := slices.BinarySearchFunc(all, g, func(st grpcapi.Standing, id raftcore.GroupID) int {
+func findRaftGroupStatus(all []inspect.Standing, g raftcore.GroupID) (inspect.Standing, bool) {
+	i, ok := slices.BinarySearchFunc(all, g, func(st inspect.Standing, id raftcore.GroupID) int {
 		return cmp.Compare(st.Group, id)
 	})
 	if !ok {
-		return grpcapi.Standing{}, false
+		return inspect.Standing{}, false
 	}
 	return all[i], true
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/grpcapi"
+	"github.com/multiraftd/multiraftd/router/broker/inspect"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -46,7 +46,7 @@ type topicPage struct {
 const partitionsMax = 1000
 
 type partitionStatus struct {
-	grpcapi.Standing
+	inspect.Standing
 	PartitionNumber uint32
 	Replicas        []replicaStatus
 	InSyncCount     int
