@@ -35,7 +35,7 @@ type applier struct {
 func (a *applier) apply(m *raftpb.Message) {
 	w, done := a.newTrackedWrite()
 	if a.kind.affectsReaders(m.GetEntries()) {
-		done.watches = &a.cfg.Board.watches
+		done.watches = &a.cfg.Status.watches
 		done.watches.beginWrite()
 	}
 
@@ -45,7 +45,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	}
 
 	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
-	a.appliedEntrySizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
+	a.appliedEntrySizes.recordAppliedEntries(a.cfg.LogRetention, m.GetEntries())
 	a.truncateLog()
 	a.putAppliedState(w.Batch)
 
@@ -72,7 +72,7 @@ func (a *applier) apply(m *raftpb.Message) {
 // tailForReaders returns the records of the last of the applied entries, or nil if the partition
 // has had no readers recently.
 func (a *applier) tailForReaders(applied []*raftpb.Entry) *partition.Tail {
-	if a.compacted == nil || !a.cfg.Board.watches.hadReaders.Load() {
+	if a.compacted == nil || !a.cfg.Status.watches.hadReaders.Load() {
 		return nil
 	}
 

@@ -50,7 +50,7 @@ func (m *sharedState) newBackgroundJob(job func() error, done func(error)) func(
 func (m *sharedState) runOnWorker(run func(func()), job func() error, done func(error)) {
 	background := m.newBackgroundJob(job, done)
 	run(func() {
-		if !m.cfg.Board.Stopped() {
+		if !m.cfg.Status.Stopped() {
 			background()
 		}
 	})

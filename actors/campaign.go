@@ -230,7 +230,7 @@ func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 		return
 	}
 
-	c.cfg.Counters.LeadersGone.Add(1)
+	c.cfg.Counters.LeaderExits.Add(1)
 	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(),
 		uint64(c.log.Replica()), uint64(leader))
 	if ok {

@@ -18,7 +18,7 @@ func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 		"none lacks one":           1,
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newTestRaftGroup(t, Keep{})
+			g := newTestRaftGroup(t, LogRetention{})
 			g.propose("before")
 			g.isolatedNodes[behind] = behind != 1
 			g.propose("not everywhere")
@@ -73,7 +73,7 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 // A voter that keeps granting pre-votes must defer its own campaign, however long the candidate
 // takes.
 func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
-	g := newTestRaftGroup(t, Keep{})
+	g := newTestRaftGroup(t, LogRetention{})
 	g.propose("one")
 	g.isolatedNodes[1] = true
 	g.nodes[3].queueForReplica(&NodeExited{Node: 1})
@@ -112,7 +112,7 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 		away raftcore.NodeID // node that stays down, or 0
 		asks int             // how many more times node 2 campaigns after its first attempt
 	}{{0, 0}, {1, campaignStaggerTicks}} {
-		g := newTestRaftGroup(t, Keep{})
+		g := newTestRaftGroup(t, LogRetention{})
 		g.propose("before")
 		g.isolatedNodes[2] = true
 		g.propose("not on node 2")

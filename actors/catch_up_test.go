@@ -58,7 +58,7 @@ func (s *slowStore) resume() {
 
 // newGroupWithReturningFollower returns a Raft group whose node 3 has missed many entries.
 func newGroupWithReturningFollower(t *testing.T) (g *testRaftGroup, leader *testNode) {
-	g = newTestRaftGroup(t, Keep{})
+	g = newTestRaftGroup(t, LogRetention{})
 	leader = g.nodes[1]
 	leader.catchUpBudget.WindowBytes = testCatchUpWindow
 	leader.catchUpBudget.windows = nil

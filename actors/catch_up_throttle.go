@@ -74,7 +74,7 @@ func (t *catchUpThrottle) endReservation() {
 
 // isNeededForQuorum reports whether the voters on the other running nodes are no majority.
 func (m *sharedState) isNeededForQuorum() bool {
-	voters := m.cfg.Board.Load().Voters
+	voters := m.cfg.Status.Load().Voters
 	running := 0
 	for _, n := range voters {
 		if n != m.cfg.Node && (m.cfg.Gone == nil || !m.cfg.Gone(n)) {

@@ -26,7 +26,7 @@ func (c *commitRequester) requestIfNeeded(st raftcore.Status) {
 		return
 	}
 
-	hasReaders := c.cfg.Board.watches.takeHadReaders() || len(c.readWaiters.waitingReads) > 0
+	hasReaders := c.cfg.Status.watches.takeHadReaders() || len(c.readWaiters.waitingReads) > 0
 	if !hasReaders {
 		return
 	}

@@ -118,7 +118,7 @@ type ReplicaConfig struct {
 	// IsDiskFilling reports whether Space.NeedsEarlyUpload is true for a peer's disk. It may be nil.
 	IsDiskFilling func(raftcore.NodeID) bool
 	// DiskRoom returns the least Space.CompactionRoom among the members of a leader's partition. It may be nil.
-	DiskRoom func(leader *Board) int64
+	DiskRoom func(leader *PublishedStatus) int64
 	// Compaction is the partition's compaction policy, until a SetRetention message replaces it.
 	// Compact passes a compaction job to the cleaner, the actor that compacts the node's
 	// partitions. If Compact is nil, nothing is compacted.
@@ -162,9 +162,9 @@ type ReplicaConfig struct {
 	// Backlog reports how long the node's log writes wait for the disk. If it is nil, the wait is
 	// assumed to be 0.
 	Backlog *Backlog
-	// Gate holds the highest cluster version that the replica may use in proposals. If Gate is nil,
+	// VersionGate holds the highest cluster version that the replica may use in proposals. If Gate is nil,
 	// the replica uses raftcore.OldestRunningVersion.
-	Gate *Gate
+	VersionGate *VersionGate
 
 	ElectionTicks int // election timeout; default 10
 	EntryBytesMax int // maximum payload bytes merged into one entry; default 8 MiB
@@ -191,13 +191,13 @@ type ReplicaConfig struct {
 	CatchUp *CatchUpBudget
 	// Searches limits the index searches of all replicas on the node. It may be nil.
 	Searches *SearchQueue
-	// Keep limits how many applied entries stay in the Raft log. If Keep is zero, the log is
+	// LogRetention limits how many applied entries stay in the Raft log. If Keep is zero, the log is
 	// truncated only when the state machine deletes records.
-	Keep           Keep
+	LogRetention   LogRetention
 	RetentionTicks int // interval between retention checks; default 100
 	MinuteTicks    int // ticks per minute; default 600
 
-	Board    *Board // where the replica publishes its Status
+	Status   *PublishedStatus // where the replica publishes its Status
 	Ticks    *TickCount
 	Counters *Counters
 	Core     *raftcore.Counters // metrics of the Raft core

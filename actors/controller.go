@@ -57,7 +57,7 @@ type ControllerConfig struct {
 
 	Node          raftcore.NodeID
 	ElectionTicks int
-	Board         *FindingBoard // where the controller publishes the problems it cannot fix
+	Findings      *PublishedFindings // where the controller publishes the problems it cannot fix
 	Counters      *Counters
 	Logger        *slog.Logger
 	// SlowRoundTripMillis is the round-trip time from which a link counts as slow. If it is 0, the
@@ -75,9 +75,9 @@ type Finding struct {
 	FullNode       raftcore.NodeID  // the node whose disk lacks space, or 0
 }
 
-// FindingBoard holds the reports that the cluster controller publishes: the problems that it cannot
+// PublishedFindings holds the reports that the cluster controller publishes: the problems that it cannot
 // fix (findings), and the status of replica rebalancing.
-type FindingBoard struct {
+type PublishedFindings struct {
 	latestFindings atomic.Pointer[[]Finding]
 	// Rebalancing is nil unless this node's controller is active and has made a plan.
 	Rebalancing atomic.Pointer[rebalance.Status]
@@ -87,7 +87,7 @@ type FindingBoard struct {
 
 // Load returns the latest problems that the controller cannot fix. The list is empty unless this
 // node leads the metadata Raft group.
-func (b *FindingBoard) Load() []Finding {
+func (b *PublishedFindings) Load() []Finding {
 	if f := b.latestFindings.Load(); f != nil {
 		return *f
 	}
@@ -95,4 +95,4 @@ func (b *FindingBoard) Load() []Finding {
 }
 
 // Store replaces the findings. Only the Controller calls it.
-func (b *FindingBoard) Store(f []Finding) { b.latestFindings.Store(&f) }
+func (b *PublishedFindings) Store(f []Finding) { b.latestFindings.Store(&f) }

@@ -95,11 +95,11 @@ func (c *coordinatorKind) onAppliedStateStored(raftcore.Index) { c.updateLogLimi
 // with large partitions for a snapshot transfer.
 func (c *coordinatorKind) updateLogLimits() {
 	entries := max(c.machine.ItemCount(), coordinatorLogEntriesMin)
-	if st := c.cfg.Board.Load(); st != nil {
+	if st := c.cfg.Status.Load(); st != nil {
 		entries = max(entries, 2*int(st.Lag())) // doubled, because the lag grows until the next call
 	}
 
-	c.cfg.Keep = Keep{
+	c.cfg.LogRetention = LogRetention{
 		Entries: min(entries, coordinatorLogEntriesMax),
 		Bytes:   coordinatorLogBytesMax,
 	}

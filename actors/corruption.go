@@ -78,7 +78,7 @@ func (r *Replica) stopAfterDiskRollback() {
 }
 
 // Mark publishes a Status for a replica that is marked as corrupt on disk and will never run again.
-func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
+func (b *PublishedStatus) Mark(m store.Mark, n raftcore.NodeID) {
 	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is corrupt: %s", m.File, m.Reason))
 	s := *b.latestStatus.Load()
 	s.Damage = m.File
@@ -87,7 +87,7 @@ func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 
 // ShowRepair publishes the repair state of a replica that has failed and is waiting for its corrupt
 // log entries to be repaired.
-func (b *Board) ShowRepair(r RepairStatus) {
+func (b *PublishedStatus) ShowRepair(r RepairStatus) {
 	s := *b.latestStatus.Load()
 	s.Damage = r.File
 	s.Repair = r.State

@@ -67,7 +67,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r.runUntilIdle()
 
 	st := r.status()
-	if len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
+	if len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Summarize().Corrupt {
 		t.Fatalf(
 			"after CorruptionDetected, panics = %v, status = %+v, want a running replica that "+
 				"reports the corrupt file", r.panics, st)

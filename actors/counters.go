@@ -14,33 +14,33 @@ type Counters struct {
 	// only for metrics: an actor's behavior must depend only on its messages.
 	Nanos func() int64
 
-	Proposals           atomic.Uint64
-	Entries             atomic.Uint64 // Raft entries proposed
-	Iterations          atomic.Uint64 // iterations of the replicas' event loops
-	Readies             atomic.Uint64 // Raft Ready structs processed
-	Applied             atomic.Uint64 // Raft entries applied
-	Undecodable         atomic.Uint64 // committed entries that could not be decoded
-	UnknownMember       atomic.Uint64 // messages dropped because the recipient is not a member
-	LeaderStarts        atomic.Uint64 // elections won
-	LeadersGone         atomic.Uint64 // times a follower learned that its leader had exited
-	QuietStarts         atomic.Uint64 // times an idle replica was quiesced
-	QuietEnds           atomic.Uint64 // times a quiesced replica woke
-	LeaderMessagesHeld  atomic.Uint64 // heartbeats and appends dropped during a disk stall
-	Changes             atomic.Uint64 // membership changes proposed
-	Transfers           atomic.Uint64 // leadership transfers started
-	TransfersLost       atomic.Uint64 // leadership transfers that failed
-	StallHandovers      atomic.Uint64 // leadership transfers caused by a disk stall
-	Truncations         atomic.Uint64 // retention commands proposed
-	Discards            atomic.Uint64 // Raft log truncations
-	EntriesRepaired     atomic.Uint64
-	AppendsShort        atomic.Uint64 // appends dropped because the disk was nearly full
-	ControllerCommands  atomic.Uint64
-	ControllerTransfers atomic.Uint64
-	Commits             atomic.Uint64 // batches that the LogWriter committed to the store
-	Syncs               atomic.Uint64 // fsyncs
-	SyncedAppends       atomic.Uint64 // Raft log writes that required an fsync
-	WriteFailures       atomic.Uint64
-	Rebalances          atomic.Uint64 // consumer group rebalances
+	Proposals              atomic.Uint64
+	Entries                atomic.Uint64 // Raft entries proposed
+	Iterations             atomic.Uint64 // iterations of the replicas' event loops
+	Readies                atomic.Uint64 // Raft Ready structs processed
+	Applied                atomic.Uint64 // Raft entries applied
+	Undecodable            atomic.Uint64 // committed entries that could not be decoded
+	UnknownMember          atomic.Uint64 // messages dropped because the recipient is not a member
+	LeaderStarts           atomic.Uint64 // elections won
+	LeaderExits            atomic.Uint64 // times a follower learned that its leader had exited
+	Quiescings             atomic.Uint64 // times an idle replica was quiesced
+	QuietEnds              atomic.Uint64 // times a quiesced replica woke
+	LeaderMessagesHeld     atomic.Uint64 // heartbeats and appends dropped during a disk stall
+	Changes                atomic.Uint64 // membership changes proposed
+	Transfers              atomic.Uint64 // leadership transfers started
+	TransfersLost          atomic.Uint64 // leadership transfers that failed
+	StallHandovers         atomic.Uint64 // leadership transfers caused by a disk stall
+	Truncations            atomic.Uint64 // retention commands proposed
+	Discards               atomic.Uint64 // Raft log truncations
+	EntriesRepaired        atomic.Uint64
+	AppendsDroppedForSpace atomic.Uint64 // appends dropped because the disk was nearly full
+	ControllerCommands     atomic.Uint64
+	ControllerTransfers    atomic.Uint64
+	Commits                atomic.Uint64 // batches that the LogWriter committed to the store
+	Syncs                  atomic.Uint64 // fsyncs
+	SyncedAppends          atomic.Uint64 // Raft log writes that required an fsync
+	WriteFailures          atomic.Uint64
+	Rebalances             atomic.Uint64 // consumer group rebalances
 
 	SnapshotsAnnounced atomic.Uint64 // snapshot transfers that Raft requested
 	SnapshotsSent      atomic.Uint64
@@ -153,10 +153,10 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_term_changes_total", "", "", "Raft term changes seen by replicas on this node.", c.TermChanges.Load())
 	f("replica_leaders_gone_total", "", "",
 		"Times a replica on this node stopped following its leader because the leader's process had exited.",
-		c.LeadersGone.Load())
+		c.LeaderExits.Load())
 	f("replica_quiet_starts_total", "", "",
 		"Times an idle replica on this node was quiesced (paused its Raft heartbeats and timers).",
-		c.QuietStarts.Load())
+		c.Quiescings.Load())
 	f("replica_quiet_ends_total", "", "",
 		"Times a quiesced (idle) replica on this node resumed its Raft heartbeats and timers.", c.QuietEnds.Load())
 	f("kafka_rebalances_total", "", "", "Consumer group rebalances on this node's coordinators.", c.Rebalances.Load())
@@ -204,7 +204,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		c.Discards.Load())
 	f("replica_appends_short_of_space_total", "", "",
 		"Raft append messages that followers on this node did not store because the disk was nearly full.",
-		c.AppendsShort.Load())
+		c.AppendsDroppedForSpace.Load())
 	f("controller_commands_total", "", "",
 		"Commands that the controller on this node proposed to the metadata Raft group.", c.ControllerCommands.Load())
 	f("controller_transfers_total", "", "", "Leadership transfers requested by the controller on this node.",

@@ -60,7 +60,7 @@ type fixture struct {
 	holdStateMachineWrites bool
 	replicaPID             *actor.PID
 	replicaActor           *Replica // for direct access to internal state
-	publishedStatus        *Board
+	publishedStatus        *PublishedStatus
 	ticks                  *TickCount
 	counters               Counters
 	raftCounters           raftcore.Counters
@@ -132,7 +132,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		t:               t,
 		dispatcher:      &queueDispatcher{},
 		stateMachine:    &payloadListMachine{},
-		publishedStatus: &Board{},
+		publishedStatus: &PublishedStatus{},
 		ticks:           &TickCount{},
 	}
 
@@ -163,13 +163,13 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 	var asked ReplicaConfig
 	configure(&asked)
 	r.logWriterPID = spawnLogWriter(r.system, LogWriterConfig{
-		Log:       r.kv,
-		Sender:    r,
-		Tracing:   asked.Tracing,
-		OnFailure: func(err error) { r.writerErrors = append(r.writerErrors, err) },
-		Counters:  &r.counters,
-		Gate:      asked.Gate,
-		Backlog:   asked.Backlog,
+		Log:         r.kv,
+		Sender:      r,
+		Tracing:     asked.Tracing,
+		OnFailure:   func(err error) { r.writerErrors = append(r.writerErrors, err) },
+		Counters:    &r.counters,
+		VersionGate: asked.VersionGate,
+		Backlog:     asked.Backlog,
 	}, opts)
 
 	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -197,7 +197,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		Clock:       r,
 		OpenMachine: func(store.View, []byte) (Machine, error) { return r.stateMachine, nil },
 		Campaign:    true,
-		Board:       r.publishedStatus,
+		Status:      r.publishedStatus,
 		Ticks:       r.ticks,
 		Counters:    &r.counters,
 		Core:        &r.raftCounters,
@@ -207,7 +207,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 	configure(&cfg)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
 		mailbox := newBatchingMailbox(0)
-		cfg.Board.mailbox.Store(mailbox)
+		cfg.Status.mailbox.Store(mailbox)
 		return mailbox
 	}))
 

@@ -12,7 +12,7 @@ const lagDetectionTicksMax = 4 * ElectionTicksDefault
 // newGroupWithInSyncFollowers returns a Raft group whose followers are in sync.
 func newGroupWithInSyncFollowers(t *testing.T, quiesces bool) *testRaftGroup {
 	t.Helper()
-	g := newGroupWithQuiescence(t, Keep{}, quiesces)
+	g := newGroupWithQuiescence(t, LogRetention{}, quiesces)
 
 	g.propose("one")
 	g.tick(3)

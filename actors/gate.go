@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Gate holds the cluster version of this node's store. The node may not use features of a higher
+// VersionGate holds the cluster version of this node's store. The node may not use features of a higher
 // version, including in proposals.
 //
 // The LogWriter raises the version before it first stores data that an older build could not read.
@@ -16,25 +16,25 @@ import (
 //  1. The Close function stops older builds from opening the store or connecting to this node.
 //  2. The batch is committed together with the store's new format number.
 //  3. Version starts to return the new version.
-type Gate struct {
-	// Close durably prevents builds that do not support the given cluster version from using this
+type VersionGate struct {
+	// BlockOlderBuilds durably prevents builds that do not support the given cluster version from using this
 	// node. It may be nil. If it fails, the batch that needs the version is not stored.
-	Close func(raftcore.Version) error
+	BlockOlderBuilds func(raftcore.Version) error
 
 	version atomic.Uint32
 }
 
 // NewVersionGate returns a Gate for a store whose cluster version is v. The Gate calls
 // blockOlderBuilds before it raises the version, to prevent older builds from using this node.
-func NewVersionGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *Gate {
-	g := &Gate{Close: blockOlderBuilds}
+func NewVersionGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *VersionGate {
+	g := &VersionGate{BlockOlderBuilds: blockOlderBuilds}
 	g.version.Store(uint32(v))
 	return g
 }
 
 // Version returns the highest cluster version that this node may use. That is at least
 // raftcore.OldestRunningVersion, even if g is nil.
-func (g *Gate) Version() raftcore.Version {
+func (g *VersionGate) Version() raftcore.Version {
 	if g == nil {
 		return raftcore.OldestRunningVersion
 	}
@@ -43,14 +43,14 @@ func (g *Gate) Version() raftcore.Version {
 
 // blockOlderBuilds prevents builds that do not support cluster version v from using this node. The
 // LogWriter calls it before it stores a batch that requires v.
-func (g *Gate) blockOlderBuilds(v raftcore.Version) error {
-	if g == nil || g.Close == nil {
+func (g *VersionGate) blockOlderBuilds(v raftcore.Version) error {
+	if g == nil || g.BlockOlderBuilds == nil {
 		return nil
 	}
-	return g.Close(v)
+	return g.BlockOlderBuilds(v)
 }
 
-func (g *Gate) setVersion(v raftcore.Version) {
+func (g *VersionGate) setVersion(v raftcore.Version) {
 	if g != nil {
 		g.version.Store(uint32(v))
 	}

@@ -27,10 +27,10 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 
 // newUpgradableFixture returns a fixture whose store is at cluster version 11, and the Gate
 // that holds that version. The Gate calls blockOlderBuilds before it raises the version.
-func newUpgradableFixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *Gate) {
+func newUpgradableFixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *VersionGate) {
 	t.Helper()
 	gate := NewVersionGate(raftcore.Version11, blockOlderBuilds)
-	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Gate = gate })
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.VersionGate = gate })
 	b := new(store.Batch)
 	store.PutNodeRecord(b, store.Node{Format: uint32(raftcore.Version11), Cluster: "c", StoreID: "s", NodeID: 1})
 	if err := r.kv.Commit(b, true); err != nil {

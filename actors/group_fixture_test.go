@@ -74,7 +74,7 @@ type testRaftGroup struct {
 	quiescenceEnabled    bool
 	snapshotStreams      []*snapshotStream
 	panics               []any
-	logLimits            Keep
+	logLimits            LogRetention
 	// modifyChunk, if set, modifies each snapshot request in transit.
 	modifyChunk func(*snapshotStream, *raftv1.InstallSnapshotRequest)
 	// onChunkStaged, if set, runs after the receiver has queued a chunk for the disk.
@@ -87,13 +87,13 @@ type testNode struct {
 	kv              *store.MemKV
 	logWriterPID    *actor.PID
 	replicaPID      *actor.PID
-	publishedStatus *Board
+	publishedStatus *PublishedStatus
 	ticks           *TickCount
 	stateMachine    *persistentMachine
 	counters        Counters
 	raftCounters    raftcore.Counters
 	startCount      uint64
-	versionGate     Gate
+	versionGate     VersionGate
 	space           Space
 	slowStore       slowStore
 	catchUpBudget   CatchUpBudget
@@ -104,13 +104,13 @@ type testNode struct {
 const testVoterCount = 3
 
 // newTestRaftGroup starts voters 1, 2 and 3, and elects node 1.
-func newTestRaftGroup(t *testing.T, logLimits Keep) *testRaftGroup {
+func newTestRaftGroup(t *testing.T, logLimits LogRetention) *testRaftGroup {
 	t.Helper()
 	return newGroupWithQuiescence(t, logLimits, false)
 }
 
 // newGroupWithQuiescence is like newTestRaftGroup, but can enable quiescence.
-func newGroupWithQuiescence(t *testing.T, logLimits Keep, enableQuiescence bool) *testRaftGroup {
+func newGroupWithQuiescence(t *testing.T, logLimits LogRetention, enableQuiescence bool) *testRaftGroup {
 	t.Helper()
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	g := &testRaftGroup{
@@ -162,7 +162,7 @@ func (g *testRaftGroup) addNode(id raftcore.NodeID, b *store.Batch) *testNode {
 
 func (m *testNode) start() {
 	m.startCount++
-	m.publishedStatus = &Board{}
+	m.publishedStatus = &PublishedStatus{}
 	m.ticks = &TickCount{}
 	m.slowStore.Log = m.kv
 	opts := []actor.PropsOption{
@@ -196,19 +196,19 @@ func (m *testNode) start() {
 			m.stateMachine = opened.(*persistentMachine)
 			return opened, err
 		},
-		Gone:       func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
-		Vouch:      func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
-		Campaign:   m.id == 1 && m.startCount == 1,
-		Keep:       m.group.logLimits,
-		CacheBytes: 1,
-		GoesQuiet:  m.group.quiescenceEnabled,
-		Gate:       &m.versionGate,
-		Space:      &m.space,
-		Board:      m.publishedStatus,
-		Ticks:      m.ticks,
-		Counters:   &m.counters,
-		Core:       &m.raftCounters,
-		Logger:     slog.New(slog.DiscardHandler),
+		Gone:         func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
+		Vouch:        func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
+		Campaign:     m.id == 1 && m.startCount == 1,
+		LogRetention: m.group.logLimits,
+		CacheBytes:   1,
+		GoesQuiet:    m.group.quiescenceEnabled,
+		VersionGate:  &m.versionGate,
+		Space:        &m.space,
+		Status:       m.publishedStatus,
+		Ticks:        m.ticks,
+		Counters:     &m.counters,
+		Core:         &m.raftCounters,
+		Logger:       slog.New(slog.DiscardHandler),
 	}, opts...))
 }
 

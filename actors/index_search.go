@@ -65,7 +65,7 @@ func (m *sharedState) searchInBackground(p diskbudget.Priority, read func(store.
 	job := m.newReadJob(p, read, done)
 	m.runInBackground(func() {
 		m.cfg.Searches.run(func() {
-			if !m.cfg.Board.Stopped() {
+			if !m.cfg.Status.Stopped() {
 				job()
 			}
 		})

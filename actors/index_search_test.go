@@ -33,7 +33,7 @@ func newSearchFixture(t *testing.T) *searchFixture {
 		f.counted.KV = c.Log
 		c.Log = &f.counted
 		c.Background = f.jobs.Schedule
-		c.Gate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
+		c.VersionGate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
 	})
 
 	f.electAsLeader()

@@ -44,14 +44,14 @@ type ReplicaInspection struct {
 // lock.
 func (r *Replica) inspect(m *InspectReplica) {
 	in := &ReplicaInspection{
-		Status:                   *r.cfg.Board.Load(),
-		MailboxLength:            r.cfg.Board.Waiting(),
+		Status:                   *r.cfg.Status.Load(),
+		MailboxLength:            r.cfg.Status.Waiting(),
 		VotedFor:                 raftcore.ReplicaID(r.raftCore.Status().Vote),
 		Members:                  r.raftCore.InspectMembers(),
 		LastEntries:              r.summarizeLastEntries(),
 		PendingProposals:         r.proposer.waiters.len() + len(r.proposer.queuedProposals),
 		PendingLinearizableReads: len(r.linearizableReads.pendingReads),
-		PendingLongPolls:         len(r.readWaiters.waitingReads) + r.cfg.Board.watches.count(),
+		PendingLongPolls:         len(r.readWaiters.waitingReads) + r.cfg.Status.watches.count(),
 		PendingWrites:            r.disk.pendingWrites,
 		OutgoingSnapshots:        len(r.outgoingSnapshots.transfers),
 		ReceivingSnapshot:        r.snapshotReceiver.incoming != nil,

@@ -15,7 +15,7 @@ func TestKindRejectsRequestsForCoordinator(t *testing.T) {
 	for kind, r := range map[string]*fixture{
 		"metadata": newFixture(t, nil),
 		"partition": newPartitionFixture(t, func(c *ReplicaConfig) {
-			c.Gate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
+			c.VersionGate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
 			c.TransactionCluster = unusedCluster{}
 		}),
 	} {

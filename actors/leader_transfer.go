@@ -69,7 +69,7 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 
 // announceReason lets the node of every voter show why the leader of this term changes.
 func (h *leaderTransfer) announceReason(why leadership.Reason) {
-	h.cfg.Board.RecordTransfer(h.leaderTerm, why)
+	h.cfg.Status.RecordTransfer(h.leaderTerm, why)
 	for _, n := range h.nodesOf(h.appliedState.ConfState.GetVoters()) {
 		if n != h.cfg.Node {
 			h.cfg.Sender.SendControl(n, &raftv1.Control{

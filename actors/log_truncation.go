@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Keep limits how many applied entries stay in the Raft log for lagging followers. Higher limits
+// LogRetention limits how many applied entries stay in the Raft log for lagging followers. Higher limits
 // make snapshots rarer and use more disk space. Set both fields.
-type Keep struct {
+type LogRetention struct {
 	Entries int
 	Bytes   int
 }
@@ -32,7 +32,7 @@ type appliedEntrySizes struct {
 // recordAppliedEntries records the sizes of newly applied entries. The keep parameter holds the
 // limits on the Raft log's size. Once the recorded entries exceed a limit by 25%, the oldest are
 // dropped until the rest are within the limits.
-func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.Entry) {
+func (t *appliedEntrySizes) recordAppliedEntries(keep LogRetention, applied []*raftpb.Entry) {
 	if keep.Entries == 0 || len(applied) == 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 // highestTruncatableIndex returns the highest index up to which the Raft log may be truncated,
 // given the size limits in the keep parameter. It returns 0 if no entry can be truncated.
 // truncatedIndex is the last index truncated so far.
-func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex raftcore.Index) raftcore.Index {
+func (t *appliedEntrySizes) highestTruncatableIndex(keep LogRetention, truncatedIndex raftcore.Index) raftcore.Index {
 	switch {
 	case keep.Entries == 0:
 		return 0
@@ -80,7 +80,7 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 // keeps:
 //
 //   - Entries whose records retention has not deleted, unless a replaced pack follows them. They
-//     then leave the Raft log but stay in the store. If ReplicaConfig.Keep is set, it limits how
+//     then leave the Raft log but stay in the store. If ReplicaConfig.LogRetention is set, it limits how
 //     many entries stay in the log.
 //   - Entries after Raft's own applied index. Raft scans them before it campaigns, and panics if
 //     they are missing.
@@ -93,7 +93,7 @@ func (a *applier) truncateLog() bool {
 		return false
 	}
 
-	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
+	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.LogRetention, a.appliedState.LastTruncated.Index)
 	if records := a.records; records != nil {
 		to = max(to, records.Discarded())
 	}

@@ -89,9 +89,9 @@ func (r *Replica) processPendingTicks() {
 // releaseTail frees the records that were kept for readers. A leader also notices here that its
 // readers have left. On a follower, commitRequester does that.
 func (r *Replica) releaseTail() {
-	r.cfg.Board.watches.dropTail()
+	r.cfg.Status.watches.dropTail()
 	if r.leaderTerm != 0 && len(r.readWaiters.waitingReads) == 0 {
-		r.cfg.Board.watches.takeHadReaders()
+		r.cfg.Status.watches.takeHadReaders()
 	}
 }
 

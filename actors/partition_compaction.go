@@ -33,7 +33,7 @@ type CompactedStateMachine interface {
 type CompactionJob struct {
 	Group     raftcore.GroupID
 	Replica   *actor.PID
-	Board     *Board            // the leader's status, which lists the current members
+	Status    *PublishedStatus  // the leader's status, which lists the current members
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the time from the voters' clocks when the job was created
 
@@ -166,7 +166,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	c.job = &CompactionJob{
 		Group:     c.cfg.Group,
 		Replica:   c.pid(),
-		Board:     c.cfg.Board,
+		Status:    c.cfg.Status,
 		Policy:    c.cfg.Compaction,
 		NowMillis: now.Millis,
 	}

@@ -15,7 +15,7 @@ func (ignoredProposalResult) OnProposalResult(ProposeResult) {}
 func TestOperatorReplacementCancelsRunningPass(t *testing.T) {
 	var job *CompactionJob
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
-		c.Gate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
+		c.VersionGate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
 		c.Compaction = compaction.Policy{Enabled: true}
 		c.Compact = func(j *CompactionJob) { job = j }
 	})

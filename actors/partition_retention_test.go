@@ -418,9 +418,9 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	}
 
 	r.queueForReplica(third(large))
-	if out := r.runUntilIdle(); len(out) > 0 || r.status().Last != 2 || r.counters.AppendsShort.Load() != 1 {
+	if out := r.runUntilIdle(); len(out) > 0 || r.status().Last != 2 || r.counters.AppendsDroppedForSpace.Load() != 1 {
 		t.Fatalf("large append at DiskSpaceCritical: sent %v, last index %d, %d dropped, want no messages, 2, 1",
-			out, r.status().Last, r.counters.AppendsShort.Load())
+			out, r.status().Last, r.counters.AppendsDroppedForSpace.Load())
 	}
 
 	r.queueForReplica(third(small))

@@ -105,7 +105,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		var requestID uint64
 		var job *CompactionJob
 		r := newPartitionFixture(t, func(c *ReplicaConfig) {
-			c.Gate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
+			c.VersionGate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
 			c.Compaction = compaction.Policy{Enabled: true}
 			c.AskSettings = func(id uint64) { requestID = id }
 			c.Compact = func(j *CompactionJob) { job = j }

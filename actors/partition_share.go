@@ -143,7 +143,7 @@ func (h shareHost) Propose(command []byte, done func(error)) {
 	})
 }
 
-func (h shareHost) NotifyAvailable() { h.cfg.Board.shareWatches.notify() }
+func (h shareHost) NotifyAvailable() { h.cfg.Status.shareWatches.notify() }
 
 func (h shareHost) ConfirmSubscription(id uint64) bool {
 	has := h.cfg.HasShareSubscription
@@ -160,7 +160,7 @@ func (h shareHost) Log() (log share.Span) {
 }
 
 func (h shareHost) ReadableEnd(committedOnly bool) raftcore.Offset {
-	bounds := h.cfg.Board.StoredBounds()
+	bounds := h.cfg.Status.StoredBounds()
 	if committedOnly {
 		return bounds.LastStable
 	}
@@ -186,7 +186,7 @@ func (h shareHost) FindOffsetAtTime(millis int64, done func(raftcore.Offset, err
 
 func (h shareHost) FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset, error)) {
 	// The store can lack the latest applied records, and those are delivered.
-	offset := h.cfg.Board.StoredBounds().HighWatermark
+	offset := h.cfg.Status.StoredBounds().HighWatermark
 	group, generation := h.cfg.Group, h.keyGeneration()
 	h.searchInBackground(diskbudget.Consumer, func(v store.View) error {
 		entries := partition.NewEntrySource(v, group, generation)

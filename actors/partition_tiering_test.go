@@ -55,7 +55,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 	} {
 		h := &offloaderHost{nowMillis: now}
 		cfg := &ReplicaConfig{
-			Gate: new(Gate), Tiering: tiering.Policy{Prefix: c.prefix},
+			VersionGate: new(VersionGate), Tiering: tiering.Policy{Prefix: c.prefix},
 			RemoteStorage: &tiering.Storage{
 				SweepAfterMillis: sweepAfter, Metadata: func() *metadata.State { return new(metadata.State) },
 			},

@@ -74,14 +74,14 @@ func (o *offloader) measureBacklog(replica tiering.Replica, policy tiering.Polic
 func (o *offloader) uploadPolicy() tiering.Policy {
 	policy := o.cfg.Tiering
 	policy.All = o.cfg.Space.NeedsEarlyUpload() ||
-		o.cfg.IsDiskFilling != nil && slices.ContainsFunc(o.cfg.Board.Load().Voters, o.cfg.IsDiskFilling)
+		o.cfg.IsDiskFilling != nil && slices.ContainsFunc(o.cfg.Status.Load().Voters, o.cfg.IsDiskFilling)
 	if !policy.All {
 		return policy
 	}
 
 	room := int64(0)
 	if o.cfg.DiskRoom != nil {
-		room = o.cfg.DiskRoom(o.cfg.Board)
+		room = o.cfg.DiskRoom(o.cfg.Status)
 	}
 	policy.ObjectBytes = min(policy.ObjectBytes, max(earlyObjectBytesMin, room/earlyObjectsPerRoom))
 	return policy

@@ -25,7 +25,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		Origin:   a.proposalOrigin,
 		FirstSeq: a.nextProposalSeq,
 		Time:     nowMillis,
-		Version:  a.cfg.Gate.Version(),
+		Version:  a.cfg.VersionGate.Version(),
 	}
 
 	total := 0

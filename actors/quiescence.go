@@ -127,8 +127,8 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 	q.quiesced = true
 	q.cfg.Ticks.setNotifyThreshold(notifyAfterTicks)
 	q.log.DropCache()
-	q.cfg.Board.watches.dropTail()
-	q.cfg.Counters.QuietStarts.Add(1)
+	q.cfg.Status.watches.dropTail()
+	q.cfg.Counters.Quiescings.Add(1)
 }
 
 // wakeMode is the effect of a message on a quiesced (idle) replica.

@@ -12,7 +12,7 @@ import (
 // newQuiescedGroup returns a Raft group that has committed one payload and quiesced.
 func newQuiescedGroup(t *testing.T) *testRaftGroup {
 	t.Helper()
-	g := newGroupWithQuiescence(t, Keep{}, true)
+	g := newGroupWithQuiescence(t, LogRetention{}, true)
 	g.propose("one")
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	return g
@@ -46,8 +46,8 @@ func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 		}
 	}
 
-	if c := &g.nodes[1].counters; c.QuietStarts.Load() != 1 || c.QuietEnds.Load() != 1 {
-		t.Errorf("leader quiesced %d times and woke %d times, want 1 and 1", c.QuietStarts.Load(), c.QuietEnds.Load())
+	if c := &g.nodes[1].counters; c.Quiescings.Load() != 1 || c.QuietEnds.Load() != 1 {
+		t.Errorf("leader quiesced %d times and woke %d times, want 1 and 1", c.Quiescings.Load(), c.QuietEnds.Load())
 	}
 
 	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
@@ -76,7 +76,7 @@ func TestAppendToQuiescedGroupNeedsNoHeartbeat(t *testing.T) {
 }
 
 func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
-	g := newGroupWithQuiescence(t, Keep{}, true)
+	g := newGroupWithQuiescence(t, LogRetention{}, true)
 	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("one")
@@ -96,7 +96,7 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 }
 
 func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
-	g := newGroupWithQuiescence(t, Keep{}, false)
+	g := newGroupWithQuiescence(t, LogRetention{}, false)
 	m := g.nodes[3]
 	m.queueForReplica(&WaitReadableRequest{Reply: make(chan error, 1)}) // only readers get commit updates
 	g.runUntilIdle()
@@ -125,7 +125,7 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 }
 
 func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
-	g := newGroupWithQuiescence(t, Keep{}, false)
+	g := newGroupWithQuiescence(t, LogRetention{}, false)
 	g.propose("one")
 	m := g.nodes[2]
 	g.tickUntil("node 2 has applied the entry", func() bool {
@@ -174,10 +174,10 @@ func TestQuiesceBlockedByPendingWork(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newQuiescedGroup(t)
-			before := g.nodes[1].counters.QuietStarts.Load()
+			before := g.nodes[1].counters.Quiescings.Load()
 			hinder(g)
 			g.tick(6 * ElectionTicksDefault)
-			if n := g.nodes[1].counters.QuietStarts.Load() - before; n != 0 {
+			if n := g.nodes[1].counters.Quiescings.Load() - before; n != 0 {
 				t.Errorf("leader quiesced %d times with work pending, want 0", n)
 			}
 		})
@@ -222,7 +222,7 @@ func TestQuiescedFollowersReplaceDeadLeader(t *testing.T) {
 }
 
 func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
-	g := newGroupWithQuiescence(t, Keep{}, false)
+	g := newGroupWithQuiescence(t, LogRetention{}, false)
 	g.propose("one")
 	g.tickUntil("all replicas have the entry", func() bool { return !g.nodes[1].status().UnderReplicated() })
 	st := g.nodes[1].status()
@@ -369,7 +369,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 }
 
 func TestQuiesceRecoversFromLostMessage(t *testing.T) {
-	g := newGroupWithQuiescence(t, Keep{}, true)
+	g := newGroupWithQuiescence(t, LogRetention{}, true)
 	g.dropControlMessagesTo[3] = true
 	g.propose("one")
 	term := g.nodes[1].status().Term

@@ -14,7 +14,7 @@ func (w *recordingWatcher) ReplicaChanged(visible bool) {
 	w.notifications = append(w.notifications, visible)
 }
 
-func watchBoard(b *Board) (*Watch, *recordingWatcher) {
+func watchBoard(b *PublishedStatus) (*Watch, *recordingWatcher) {
 	watcher := new(recordingWatcher)
 	w := &Watch{Watcher: watcher}
 	b.Watch(w)
@@ -76,13 +76,13 @@ func TestWatchReportsLossOfLeadership(t *testing.T) {
 }
 
 func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
-	var b Board
+	var b PublishedStatus
 	if _, ok := b.StoreVersion(); ok {
 		t.Error("StoreVersion() returned a version before the replica started, want none")
 	}
 
 	seen := map[StoreVersion]bool{}
-	requireNewVersion := func(b *Board, after string) {
+	requireNewVersion := func(b *PublishedStatus, after string) {
 		t.Helper()
 		v, ok := b.StoreVersion()
 		if !ok || seen[v] {
@@ -107,7 +107,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 		t.Error("StoreVersion() returned a version after the replica stopped, want none")
 	}
 
-	var restarted Board
+	var restarted PublishedStatus
 	restarted.watches.resetBounds(StoredBounds{}, 2)
 	requireNewVersion(&restarted, "a restart of the actor")
 }

@@ -506,7 +506,7 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 // The published Status must keep showing healthy followers as active, although Raft clears their
 // RecentActive flags at every CheckQuorum.
 func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
-	g := newTestRaftGroup(t, Keep{})
+	g := newTestRaftGroup(t, LogRetention{})
 	g.propose("a")
 	g.tickUntil("all replicas have the entry", func() bool { return !g.nodes[1].status().UnderReplicated() })
 	for tick := range 40 {

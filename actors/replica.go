@@ -56,7 +56,7 @@ type Replica struct {
 func ReplicaProps(cfg ReplicaConfig, opts ...actor.PropsOption) *actor.Props {
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
 		b := newBatchingMailbox(cfg.TurnMessagesMax)
-		cfg.Board.mailbox.Store(b)
+		cfg.Status.mailbox.Store(b)
 		return b
 	}))
 	return actor.PropsFromProducer(func() actor.Actor { return newReplica(cfg) }, opts...)
@@ -129,7 +129,7 @@ func (r *Replica) waitReadable(w WaitReadableRequest) {
 		w.Offset = high - 1
 	}
 
-	r.cfg.Board.watches.hadReaders.Store(true)
+	r.cfg.Status.watches.hadReaders.Store(true)
 	r.readWaiters.addWaiter(w)
 }
 
@@ -144,7 +144,7 @@ func (r *Replica) start(ctx actor.Context) {
 	r.campaigner.scheduleStartupCampaign()
 
 	r.readWaiters.readableBounds = r.appliedOffsetBounds()
-	r.cfg.Board.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
+	r.cfg.Status.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 
@@ -250,7 +250,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 
 // shutdown fails all pending requests and releases the entry cache.
 func (r *Replica) shutdown() {
-	r.cfg.Board.watches.markStopped()
+	r.cfg.Status.watches.markStopped()
 	for _, p := range r.components() {
 		p.shutdown()
 	}

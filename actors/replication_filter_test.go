@@ -10,7 +10,7 @@ import (
 // of each type that node 2 has received since its last reset.
 func newCountingGroup(t *testing.T, quiesces bool) (*testRaftGroup, map[raftv1.MessageType]int) {
 	t.Helper()
-	g := newGroupWithQuiescence(t, Keep{}, quiesces)
+	g := newGroupWithQuiescence(t, LogRetention{}, quiesces)
 	g.tick(2)
 
 	received := map[raftv1.MessageType]int{}

@@ -39,7 +39,7 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 		return
 	}
 	if r.disk.lacksSpaceFor(m) {
-		r.cfg.Counters.AppendsShort.Add(1)
+		r.cfg.Counters.AppendsDroppedForSpace.Add(1)
 		return
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow && r.campaigner.isDiskBacklogged() {

@@ -15,7 +15,7 @@ import (
 )
 
 // smallLogLimits retains so few entries that a follower which misses some needs a snapshot.
-var smallLogLimits = Keep{Entries: 8, Bytes: 1 << 20}
+var smallLogLimits = LogRetention{Entries: 8, Bytes: 1 << 20}
 
 func makePayloads(prefix string, n, paddingBytes int) []string {
 	all := make([]string, n)

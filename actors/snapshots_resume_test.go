@@ -14,7 +14,7 @@ import (
 // newGroupNeedingResumable returns a Raft group in which node 3 needs a resumable snapshot. It has 3 MiB
 // of state, followed by about 2.5 MiB of entries.
 func newGroupNeedingResumable(t *testing.T) *testRaftGroup {
-	g := newTestRaftGroup(t, Keep{Entries: 24, Bytes: 1 << 30})
+	g := newTestRaftGroup(t, LogRetention{Entries: 24, Bytes: 1 << 30})
 
 	g.isolatedNodes[3] = true
 	g.propose(makePayloads("missed", 31, 100<<10)...)

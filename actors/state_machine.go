@@ -46,7 +46,7 @@ func (r *Replica) reloadFromSnapshot() {
 	clear(r.nonMemberPeers)
 
 	b := r.appliedOffsetBounds()
-	r.cfg.Board.watches.resetBounds(b, r.cfg.Incarnation)
+	r.cfg.Status.watches.resetBounds(b, r.cfg.Incarnation)
 	r.readWaiters.setReadableBounds(b)
 	r.cfg.Logger.Debug("reloaded the state machine from the installed snapshot",
 		appendTraceID(r.traces.snapshotInstallSpan, "group", r.cfg.Group, "applied", r.appliedState.AppliedIndex, "end",

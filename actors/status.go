@@ -128,9 +128,9 @@ func (s *Status) earlierStateAfter(last *Status) AppliedHashes {
 	return AppliedHashes{last.Applied, last.Hash, last.MachineHash}
 }
 
-// Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
-type Board struct {
-	// Changes, if set, records the Raft group's ID whenever the replica's status summary (Standing)
+// PublishedStatus holds a replica's published Status. Any goroutine can read it, or watch it for changes.
+type PublishedStatus struct {
+	// Changes, if set, records the Raft group's ID whenever the replica's status summary (StatusSummary)
 	// changes.
 	Changes *Changes
 
@@ -147,12 +147,12 @@ type announcedTransfer struct {
 }
 
 // RecordTransfer records why the leader of a term is transferring its leadership.
-func (b *Board) RecordTransfer(term uint64, why leadership.Reason) {
+func (b *PublishedStatus) RecordTransfer(term uint64, why leadership.Reason) {
 	b.lastTransfer.Store(&announcedTransfer{term, why})
 }
 
 // TransferReason returns the reason for the leadership transfer that began a term, if this node knows it.
-func (b *Board) TransferReason(term uint64) leadership.Reason {
+func (b *PublishedStatus) TransferReason(term uint64) leadership.Reason {
 	if t := b.lastTransfer.Load(); t != nil && t.term+1 == term {
 		return t.reason
 	}
@@ -161,7 +161,7 @@ func (b *Board) TransferReason(term uint64) leadership.Reason {
 
 // Waiting returns the number of messages in the replica's mailbox. Deferred write completions do
 // not count while the replica has nothing else to do.
-func (b *Board) Waiting() int {
+func (b *PublishedStatus) Waiting() int {
 	if m := b.mailbox.Load(); m != nil && (m.running.Load() || !m.defersCompletions.Load()) {
 		return m.UserMessageCount()
 	}
@@ -169,9 +169,9 @@ func (b *Board) Waiting() int {
 }
 
 // Load returns the latest Status, or nil before the replica has opened.
-func (b *Board) Load() *Status { return b.latestStatus.Load() }
+func (b *PublishedStatus) Load() *Status { return b.latestStatus.Load() }
 
-func (b *Board) publish(s *Status) {
+func (b *PublishedStatus) publish(s *Status) {
 	before := b.latestStatus.Swap(s)
 	b.Changes.recordIfSummaryChanged(before, s)
 	b.watches.notifyIfLeadershipChanged(before, s)
@@ -180,14 +180,14 @@ func (b *Board) publish(s *Status) {
 
 // Fail publishes that the replica has stopped, with the reason. The rest of its last status stays
 // readable.
-func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeID, reason string) {
+func (b *PublishedStatus) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeID, reason string) {
 	s := Status{Group: g, Replica: id, Node: n}
 	if last := b.latestStatus.Load(); last != nil {
 		s = *last
 	}
 
 	// Clear the corruption fields, because a Status with Failure and Damage but no Repair means
-	// that the replica is permanently disabled. Board.Mark sets Damage again once that is recorded
+	// that the replica is permanently disabled. PublishedStatus.Mark sets Damage again once that is recorded
 	// on disk.
 	s.Leader = 0
 	s.Failure = reason
@@ -197,10 +197,10 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	b.publish(&s)
 }
 
-// publishStatus stores the replica's current Status in its Board, if it has changed.
+// publishStatus stores the replica's current Status in its PublishedStatus, if it has changed.
 func (r *Replica) publishStatus() {
 	st := r.raftCore.Status()
-	last := r.cfg.Board.Load()
+	last := r.cfg.Status.Load()
 	s := Status{
 		Group:       r.cfg.Group,
 		Node:        r.cfg.Node,
@@ -268,7 +268,7 @@ func (r *Replica) publishStatus() {
 	r.fillKindStatus(&s)
 	r.metrics.recordLeaderChange(last, &s)
 	if last == nil || !s.equal(last) {
-		r.cfg.Board.publish(new(s)) // copy here, so that an unchanged status allocates nothing
+		r.cfg.Status.publish(new(s)) // copy here, so that an unchanged status allocates nothing
 	}
 }
 

@@ -6,9 +6,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Standing is a summary of a replica's Status. It holds the few fields that the router tracks for
+// StatusSummary is a summary of a replica's Status. It holds the few fields that the router tracks for
 // every replica, and it rarely changes.
-type Standing struct {
+type StatusSummary struct {
 	Leads   uint64 // the term in which the replica is leader, or 0
 	Failed  bool
 	Stalled bool
@@ -17,20 +17,20 @@ type Standing struct {
 	OutsideISR uint64
 }
 
-// Standing returns a summary of s. It returns the zero value if s is nil, as it is before the
+// Summarize returns a summary of s. It returns the zero value if s is nil, as it is before the
 // replica has opened.
-func (s *Status) Standing() Standing {
+func (s *Status) Summarize() StatusSummary {
 	if s == nil {
-		return Standing{}
+		return StatusSummary{}
 	}
-	st := Standing{Failed: s.Failure != "", Stalled: s.Stalled, Corrupt: s.Damage != "" && !s.Retired()}
+	st := StatusSummary{Failed: s.Failure != "", Stalled: s.Stalled, Corrupt: s.Damage != "" && !s.Retired()}
 	if s.Role == raftcore.Leader && !st.Failed {
 		st.Leads, st.OutsideISR = s.Term, s.outsideISRMask()
 	}
 	return st
 }
 
-// Changes collects the IDs of the Raft groups whose status summary (Standing) has changed since the
+// Changes collects the IDs of the Raft groups whose status summary (StatusSummary) has changed since the
 // last Take. Without it, the router would have to poll thousands of replicas several times per
 // second, which costs as much as handling their records. The zero value is ready to use, and a nil
 // Changes records nothing.
@@ -50,7 +50,7 @@ func (c *Changes) Take() []raftcore.GroupID {
 }
 
 func (c *Changes) recordIfSummaryChanged(before, after *Status) {
-	if c == nil || before.Standing() == after.Standing() {
+	if c == nil || before.Summarize() == after.Summarize() {
 		return
 	}
 	c.mu.Lock()

@@ -8,7 +8,7 @@ import (
 )
 
 func TestStatusSummaryChangesAreRecorded(t *testing.T) {
-	b := &Board{Changes: &Changes{}}
+	b := &PublishedStatus{Changes: &Changes{}}
 	leader := Status{Group: 7, Role: raftcore.Leader, Term: 2}
 	moved := leader
 	next := leader

@@ -15,7 +15,7 @@ func (m *sharedState) timeFromVoterClocks() Time {
 	if m.cfg.Time == nil {
 		return Time{Millis: m.cfg.Clock.NowMillis(), Known: true, Agreed: true, Final: true}
 	}
-	return m.cfg.Time(m.cfg.Board.Load().Voters)
+	return m.cfg.Time(m.cfg.Status.Load().Voters)
 }
 
 // millisToTicks converts milliseconds to ticks, rounding up.

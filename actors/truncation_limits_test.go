@@ -41,14 +41,14 @@ func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 
 func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 	for _, row := range []struct {
-		keep Keep
+		keep LogRetention
 		n    int
 		data int
 		want int
 	}{
-		{Keep{Entries: 8, Bytes: 1 << 20}, 100, 10, 8},
+		{LogRetention{Entries: 8, Bytes: 1 << 20}, 100, 10, 8},
 		// Only 9 entries fit in 10,000 bytes, as an entry is larger than its 1,000-byte payload.
-		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
+		{LogRetention{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
 	} {
 		g := newTestRaftGroup(t, row.keep)
 		g.propose(makePayloads("x", row.n, row.data)...)

@@ -11,7 +11,7 @@ import (
 // Watcher receives the notifications of a [Watch].
 type Watcher interface {
 	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine of the replica or
-	// of the Responder. It must not block or call methods of the Board.
+	// of the Responder. It must not block or call methods of the PublishedStatus.
 	//
 	// visible reports whether readers can already observe the change. If it is true, the watch has
 	// ended. If it is false, the replica is about to apply entries. It may acknowledge their
@@ -25,7 +25,7 @@ type Watcher interface {
 // them cheaply.
 //
 // A watch ends as soon as one change can be observed by readers, so an abandoned watch costs the
-// replica at most one change's notifications. A Watch must be registered with at most one Board at
+// replica at most one change's notifications. A Watch must be registered with at most one PublishedStatus at
 // a time.
 type Watch struct {
 	Watcher Watcher
@@ -70,7 +70,7 @@ type watchList struct {
 
 // Watch registers w, unless it is registered already. To avoid missing a change, the caller must
 // read the replica's state after this call.
-func (b *Board) Watch(w *Watch) {
+func (b *PublishedStatus) Watch(w *Watch) {
 	b.watches.add(w)
 	if b.watches.hadReaders.Swap(true) {
 		return
@@ -102,14 +102,14 @@ func (l *watchList) add(w *Watch) {
 }
 
 // Unwatch ends w, unless it has ended already. Its Watcher is not called after Unwatch returns.
-func (b *Board) Unwatch(w *Watch) { b.watches.cancel(w) }
+func (b *PublishedStatus) Unwatch(w *Watch) { b.watches.cancel(w) }
 
 // WatchShareGroups registers w for the next change of leadership, or the next change of locks or
 // delivery state that may make a record available. Ordinary watches are not notified of the latter.
-func (b *Board) WatchShareGroups(w *Watch) { b.shareWatches.add(w) }
+func (b *PublishedStatus) WatchShareGroups(w *Watch) { b.shareWatches.add(w) }
 
 // UnwatchShareGroups is like Unwatch, for WatchShareGroups.
-func (b *Board) UnwatchShareGroups(w *Watch) { b.shareWatches.cancel(w) }
+func (b *PublishedStatus) UnwatchShareGroups(w *Watch) { b.shareWatches.cancel(w) }
 
 func (l *watchList) cancel(w *Watch) {
 	l.mu.Lock()
@@ -120,7 +120,7 @@ func (l *watchList) cancel(w *Watch) {
 }
 
 // StoredBounds returns the range of readable offsets as of the last completed state machine write.
-func (b *Board) StoredBounds() StoredBounds {
+func (b *PublishedStatus) StoredBounds() StoredBounds {
 	l := &b.watches
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +131,7 @@ func (b *Board) StoredBounds() StoredBounds {
 
 // StoreVersion returns a value that changes whenever the replica's stored records change. ok is
 // false if the value is unknown, because a write is in flight or the replica is not running.
-func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
+func (b *PublishedStatus) StoreVersion() (v StoreVersion, ok bool) {
 	l := &b.watches
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +140,7 @@ func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
 
 // Tail returns the last records in the store, or nil if they are not in memory or a write is in
 // flight.
-func (b *Board) Tail() *partition.Tail {
+func (b *PublishedStatus) Tail() *partition.Tail {
 	l := &b.watches
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,7 +158,7 @@ func (l *watchList) dropTail() {
 }
 
 // Stopped reports whether the replica has stopped. Its last Status is then out of date.
-func (b *Board) Stopped() bool {
+func (b *PublishedStatus) Stopped() bool {
 	b.watches.mu.Lock()
 	defer b.watches.mu.Unlock()
 	return b.watches.stopped

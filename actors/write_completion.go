@@ -42,7 +42,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 // watchers. Such a completion waits in the mailbox until the next message or tick, and is still
 // processed in order (invariant 58).
 func (r *Replica) deferCompletionsIfUnneeded(st raftcore.Status) {
-	if mailbox := r.cfg.Board.mailbox.Load(); mailbox != nil {
+	if mailbox := r.cfg.Status.mailbox.Load(); mailbox != nil {
 		mailbox.defersCompletions.Store(r.disk.pendingWrites > 0 && !r.awaitsWriteCompletion(st))
 	}
 }

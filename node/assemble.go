@@ -47,9 +47,9 @@ type Parts struct {
 
 	// Controller configures the controller, which places replicas and balances leaders.
 	Controller actors.ControllerConfig
-	// MetadataKeep limits how much of the log of the metadata Raft group is retained. See
+	// MetadataLogRetention limits how much of the log of the metadata Raft group is retained. See
 	// [dispatch.Config].
-	MetadataKeep actors.Keep
+	MetadataLogRetention actors.LogRetention
 	// ChunkBytes is the size of a snapshot chunk. See [actors.ReplicaConfig].
 	ChunkBytes int
 	// CacheBytes is the size of each replica's entry cache, EntryBytesMax is the maximum size of a
@@ -118,7 +118,7 @@ func (p Parts) routerConfig(self store.Node) dispatch.Config {
 			Counters:        p.ActorCounters,
 			Core:            p.CoreCounters,
 			Logger:          p.Logger,
-			Gate:            actors.NewVersionGate(self.Version(), p.Raise),
+			VersionGate:     actors.NewVersionGate(self.Version(), p.Raise),
 		},
 		Sender:   p.Sender,
 		Tables:   dispatch.NewTables(),
@@ -128,13 +128,13 @@ func (p Parts) routerConfig(self store.Node) dispatch.Config {
 			CommitBytesMax: p.CommitBytesMax,
 			Counters:       p.ActorCounters,
 		},
-		Props:          props,
-		PartitionProps: partitions,
-		WriterProps:    disk,
-		MetadataKeep:   p.MetadataKeep,
-		Controller:     p.Controller,
-		KnownSince:     self.Known.Since,
-		InformedMax:    aclStalenessMax,
+		Props:                props,
+		PartitionProps:       partitions,
+		WriterProps:          disk,
+		MetadataLogRetention: p.MetadataLogRetention,
+		Controller:           p.Controller,
+		KnownSince:           self.Known.Since,
+		InformedMax:          aclStalenessMax,
 	}
 }
 
@@ -169,20 +169,21 @@ func (n *Node) actorDependencies() Parts {
 	}
 
 	return Parts{
-		KV:           n.kv,
-		Sender:       transportSender{n.peerTransport},
-		Snapshots:    transportSender{n.peerTransport},
-		Space:        &n.diskSpace,
-		MetadataKeep: n.cfg.metadataLogRetention,
-		Clock:        n.clock,
-		Dispatcher:   run,
-		Partitions:   partitions,
-		Disk:         disk,
-		Background:   n.backgroundReads.Go,
-		OnFailure:    n.onStoreFailure,
-		Raise:        n.raiseClusterVersion,
-		Logger:       n.cfg.Logger,
-		Tracing:      actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
+		KV:                   n.kv,
+		Sender:               transportSender{n.peerTransport},
+		Snapshots:            transportSender{n.peerTransport},
+		Space:                &n.diskSpace,
+		MetadataLogRetention: n.cfg.metadataLogRetention,
+		Clock:                n.clock,
+		Dispatcher:           run,
+		Partitions:           partitions,
+		Disk:                 disk,
+		Background:           n.backgroundReads.Go,
+		OnFailure:            n.onStoreFailure,
+		Raise:                n.raiseClusterVersion,
+		Logger:               n.cfg.Logger,
+		Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport},
+			Seed: n.self.Cluster},
 		Controller: actors.ControllerConfig{
 			ReplaceAfterTicks:   n.durationToTicks(max(0, n.cfg.ReplaceAfter)),
 			RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),

@@ -55,7 +55,7 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 
 	p.lastTableWithoutLearners = t
 	for _, g := range t.Groups() {
-		if h, _ := t.Hosted(g); p.advance(h, h.Board.Load()) < voterStage {
+		if h, _ := t.Hosted(g); p.advance(h, h.Status.Load()) < voterStage {
 			p.lastTableWithoutLearners = nil
 		}
 	}
@@ -140,7 +140,7 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 	}
 	c.VotersAroundMove = func(g raftcore.GroupID) (outgoing, desired []raftcore.NodeID) {
 		if replica, ok := t.Hosted(g); ok {
-			outgoing = outgoingVoters(t.Meta, replica.Board.Load())
+			outgoing = outgoingVoters(t.Meta, replica.Status.Load())
 		}
 		target, _ := t.Meta.Target(g)
 		return outgoing, target.Nodes()

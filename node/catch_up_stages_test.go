@@ -31,7 +31,7 @@ func TestReturningReplicaReportsCatchUpStages(t *testing.T) {
 func TestCatchUpTrackerDropsDeletedReplicas(t *testing.T) {
 	tracker := newLearnerCatchUpTracker(func(string, raftcore.GroupID) {})
 	learner := &actors.Status{Node: 4, Learners: []raftcore.NodeID{4}}
-	kept := &dispatch.Hosted{Group: 18, Replica: 1, Board: new(actors.Board)}
+	kept := &dispatch.Hosted{Group: 18, Replica: 1, Status: new(actors.PublishedStatus)}
 	tracker.advance(kept, learner)
 	tracker.advance(&dispatch.Hosted{Group: 19, Replica: 1}, learner)
 

@@ -151,7 +151,7 @@ func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
 	l.appendKeyValues("afterChange=1")
 	testkit.Eventually(t, "the new replica has stored the record", func() bool {
 		h, ok := c.Nodes[added].core.Table().Hosted(l.group)
-		return ok && h.Board.StoredBounds().HighWatermark == raftcore.Offset(l.endOffset)
+		return ok && h.Status.StoredBounds().HighWatermark == raftcore.Offset(l.endOffset)
 	})
 	l.moveLeaderTo(added)
 }

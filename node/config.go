@@ -245,7 +245,7 @@ type Config struct {
 	isClientCertOptional func() bool
 	// metadataLogRetention lets tests limit how much of the metadata Raft log is retained. Zero
 	// selects the default.
-	metadataLogRetention actors.Keep
+	metadataLogRetention actors.LogRetention
 	// raftGroupMetricSeriesMax lets tests lower the limit on metric series that are labeled by Raft
 	// group. Zero selects the default, raftGroupSeriesMax.
 	raftGroupMetricSeriesMax int

@@ -137,7 +137,7 @@ func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
-		s := h.Board.Load()
+		s := h.Status.Load()
 		if s != nil && s.Failure == "" && s.Role == raftcore.Leader && slices.ContainsFunc(s.Voters, stays) {
 			led = append(led, g)
 		}

@@ -71,11 +71,11 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 		told := false
 		for _, n := range l.Nodes {
 			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
-			if !ok || h.Board.Load() == nil || h.Board.Load().FollowedTarget == 0 ||
+			if !ok || h.Status.Load() == nil || h.Status.Load().FollowedTarget == 0 ||
 				n.core.Table().Meta.Coordinators() == nil {
 				return false
 			}
-			told = told || h.Board.Load().Told
+			told = told || h.Status.Load().Told
 		}
 		return told
 	})
@@ -134,7 +134,7 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 		l.t.Fatalf("node %d has no replica of group %d", id, g)
 	}
 
-	s := h.Board.Load()
+	s := h.Status.Load()
 	if s == nil {
 		return actors.Status{}
 	}

@@ -119,8 +119,8 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 		victim := l.Nodes[s.follower]
 		group := l.partitionRaftGroup
 		shown := func(g raftcore.GroupID) *actors.Status {
-			if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
-				return h.Board.Load()
+			if h, ok := victim.core.Table().Hosted(g); ok && h.Status.Load() != nil {
+				return h.Status.Load()
 			}
 			// The failed replica is gone, and its replacement has not started yet.
 			return &actors.Status{}
@@ -162,12 +162,12 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 func (s *hostileClient) sendTooHighCommitIndex(victim *Node) {
 	s.t.Helper()
 	h, _ := victim.core.Table().Hosted(s.partitionRaftGroup)
-	b := h.Board.Load()
+	b := h.Status.Load()
 	lead, _ := s.Nodes[s.leader].core.Table().Hosted(s.partitionRaftGroup)
 	f := &raftv1.Frame{
 		Heartbeats: []*raftv1.GroupHeartbeat{{
 			GroupId:     uint64(s.partitionRaftGroup),
-			FromReplica: uint64(lead.Board.Load().Replica),
+			FromReplica: uint64(lead.Status.Load().Replica),
 			ToReplica:   uint64(b.Replica),
 			Term:        b.Term,
 			Commit:      1 << 40,

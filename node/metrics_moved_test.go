@@ -197,7 +197,7 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 			id := cfg.ID
 			cfg.raftGroupMetricSeriesMax = 16 + 8 // the coordinators come before the partitions
 			cfg.ClientConnectionsMax = 600
-			cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.metadataLogRetention = actors.LogRetention{Entries: 10, Bytes: 1 << 20}
 			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
 			m.mu.Lock()
 			defer m.mu.Unlock()

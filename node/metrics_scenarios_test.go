@@ -550,7 +550,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 	})
 	testkit.Eventually(m.t, "the append is admitted", func() bool {
 		items, _ := m.Nodes[1].broker.Admission.InFlight()
-		return items > 0 && h.Board.Load().Last > 2
+		return items > 0 && h.Status.Load().Last > 2
 	})
 
 	n := m.Nodes[1]

@@ -51,7 +51,7 @@ func TestQueueWorkersLeavePartitionsQuiesced(t *testing.T) {
 			for id, n := range cluster.Nodes {
 				for _, p := range topic.GetPartitions() {
 					replica, ok := n.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
-					if !ok || !replica.Board.Load().Quiet {
+					if !ok || !replica.Status.Load().Quiet {
 						t.Fatalf("partition %d on node %d is awake after %v", p.GetPartition(), id, time.Since(start))
 					}
 				}

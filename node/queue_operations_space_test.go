@@ -42,7 +42,7 @@ func newFullDiskQueue(t *testing.T) *fullDiskQueue {
 	for _, n := range q.cluster.Nodes {
 		testkit.Eventually(t, "the replica has the jobs", func() bool {
 			h, ok := n.core.Table().Hosted(group)
-			return ok && h.Board.StoredBounds().HighWatermark == fullDiskJobs
+			return ok && h.Status.StoredBounds().HighWatermark == fullDiskJobs
 		})
 	}
 	return q

@@ -85,10 +85,10 @@ func (r *registration) metadataNotReadyReason() error {
 	if !ok {
 		return errors.New("this node's replica of the metadata Raft group has not started")
 	}
-	if !hasLiveLeader(h.Board.Load(), r.core.Liveness()) {
+	if !hasLiveLeader(h.Status.Load(), r.core.Liveness()) {
 		return errors.New("no leader of the metadata Raft group is in contact with this node")
 	}
-	if isLearnerWithoutQuorum(h.Board.Load(), r.core.Liveness()) {
+	if isLearnerWithoutQuorum(h.Status.Load(), r.core.Liveness()) {
 		return errors.New("no majority of the metadata Raft group's voters is in contact with this node")
 	}
 	if !r.isRegistered(t.Meta) {
@@ -101,7 +101,7 @@ func (r *registration) metadataNotReadyReason() error {
 	}
 
 	for _, g := range t.Groups() {
-		if h, _ := t.Hosted(g); h.Board.Load() == nil {
+		if h, _ := t.Hosted(g); h.Status.Load() == nil {
 			return errors.New("replicas are still starting")
 		}
 	}
@@ -195,7 +195,7 @@ func (r *registration) allCoordinatorsHaveLeaders() bool {
 			continue
 		}
 
-		if h, ok := table.Hosted(g.ID); !ok || h.Board.Load() == nil || h.Board.Load().AppliedTerm < leader.Term {
+		if h, ok := table.Hosted(g.ID); !ok || h.Status.Load() == nil || h.Status.Load().AppliedTerm < leader.Term {
 			return false
 		}
 	}

@@ -125,7 +125,7 @@ func (r *registration) metadataLeaderContact() (live, connected bool) {
 		return false, false
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if !hasLiveLeader(st, r.core.Liveness()) {
 		return false, false
 	}

@@ -61,7 +61,7 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 		})
 
 		metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
-		if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
+		if st := metadata.Status.Load(); slices.Contains(st.VoterIDs, st.Replica) {
 			t.Fatal("node 2 is a voter of the metadata group, want a learner")
 		}
 

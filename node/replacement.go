@@ -24,7 +24,7 @@ func (h *sharedNodeState) placementView() *rollout.PlacementView {
 	}
 
 	if replica, ok := t.Hosted(raftcore.MetadataGroup); ok {
-		if st := replica.Board.Load(); st != nil {
+		if st := replica.Status.Load(); st != nil {
 			v.MetadataVoters = st.Voters
 			v.IsMetadataJoint = st.Joint
 		}

@@ -373,7 +373,7 @@ func TestReplacementAfterRemovalWaits(t *testing.T) {
 			return !slices.ContainsFunc(table.Groups(), func(g raftcore.GroupID) bool {
 				_, _, isPartition := table.Meta.Partition(g)
 				replica, _ := table.Hosted(g)
-				st := replica.Board.Load()
+				st := replica.Status.Load()
 				return !isPartition && (st == nil || st.Joint || len(st.Voters) != 2)
 			})
 		})

@@ -128,8 +128,8 @@ func (a *proxiedCluster) stopNode(id raftcore.NodeID) {
 
 func (a *proxiedCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
 	if n := a.Nodes[id]; n != nil {
-		if h, ok := n.core.Table().Hosted(g); ok && h.Board.Load() != nil {
-			return h.Board.Load()
+		if h, ok := n.core.Table().Hosted(g); ok && h.Status.Load() != nil {
+			return h.Status.Load()
 		}
 	}
 	return &actors.Status{}
@@ -182,7 +182,7 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	a.appendRecords(topic, 0, 20, recordBytes)
 	testkit.Eventually(a.t, "node 3 has the first records", func() bool {
 		h, ok := a.Nodes[3].core.Table().Hosted(g)
-		return ok && h.Board.StoredBounds().HighWatermark == 20 && a.replicaStatus(3, g).HighWatermark == 20
+		return ok && h.Status.StoredBounds().HighWatermark == 20 && a.replicaStatus(3, g).HighWatermark == 20
 	})
 
 	last := a.replicaStatus(3, g).Last
@@ -414,7 +414,10 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		a := newProxiedCluster(t, func(a *proxiedCluster) {
-			a.configureNode = func(cfg *Config) { cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+			a.configureNode = func(cfg *Config) {
+				cfg.metadataLogRetention = actors.LogRetention{Entries: 10,
+					Bytes: 1 << 20}
+			}
 		})
 		a.stopNode(3)
 		for i := range 24 {

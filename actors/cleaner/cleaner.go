@@ -55,7 +55,7 @@ type Config struct {
 	Log   actors.Log
 	Space *actors.Space
 	// DiskRoom returns how many bytes compaction may temporarily add to each replica of a partition.
-	DiskRoom       func(leader *actors.Board) int64
+	DiskRoom       func(leader *actors.PublishedStatus) int64
 	Limits         Limits
 	TicksPerMinute int
 	Counters       *actors.CompactionCounters
@@ -277,7 +277,7 @@ func (c *cleaner) runCompactionStep(ctx actor.Context) {
 		return
 	}
 
-	commands := commandsThatFit(step.Commands, c.cfg.DiskRoom(r.Board))
+	commands := commandsThatFit(step.Commands, c.cfg.DiskRoom(r.Status))
 	if len(commands) == 0 {
 		r.pass.Advance(0)
 		r.roomNeeded = int64(step.Commands[0].Payload.Size())

@@ -53,7 +53,7 @@ func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
 	f := &fixture{t: t, diskRoom: math.MaxInt64, KV: store.NewMem(), replicas: map[raftcore.GroupID]*testReplica{}}
 	f.cleaner = &cleaner{cfg: Config{
 		Log:            f,
-		DiskRoom:       func(*actors.Board) int64 { return f.diskRoom },
+		DiskRoom:       func(*actors.PublishedStatus) int64 { return f.diskRoom },
 		Limits:         Limits{Limits: compaction.Limits{PackBytes: valueBytes}, BytesPerSecond: bytesPerSecond},
 		TicksPerMinute: ticksPerMinute,
 		Counters:       &f.counters,

@@ -27,7 +27,7 @@ func (c *cleaner) bytesPerTick() int64 {
 	// If there is no room for the bytes that were just written, the pass must not wait for a tiny
 	// rate to pay them off. Its next step waits for room instead, and can time out.
 	if r := c.currentCompaction; r != nil {
-		room := max(c.cfg.DiskRoom(r.Board), c.lastProposalBytes)
+		room := max(c.cfg.DiskRoom(r.Status), c.lastProposalBytes)
 		limit = min(limit, room/int64(max(ticksToFillRoomMin, c.cfg.TicksPerMinute/roomFillsPerMinuteMax)))
 	}
 	return max(1, limit)
@@ -55,7 +55,7 @@ func (c *cleaner) checkWaitForRoom(ctx actor.Context) {
 
 	r.ticksWaitingForRoom++
 	switch {
-	case c.cfg.DiskRoom(r.Board) >= r.roomNeeded:
+	case c.cfg.DiskRoom(r.Status) >= r.roomNeeded:
 		r.roomNeeded = 0
 	case r.ticksWaitingForRoom*60 >= roomWaitSecondsMax*c.cfg.TicksPerMinute:
 		c.currentCompaction = nil

@@ -251,8 +251,8 @@ func (c *controller) pruneDeletedGroups() {
 }
 
 func (c *controller) publishHealthFindings(f []actors.Finding) {
-	if c.cfg.Board != nil {
-		c.cfg.Board.Store(f)
+	if c.cfg.Findings != nil {
+		c.cfg.Findings.Store(f)
 	}
 }
 

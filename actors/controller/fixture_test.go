@@ -30,7 +30,7 @@ type testCluster struct {
 	metadataReplicaPID    *actor.PID
 	routerPID             *actor.PID
 	metadataStateMachine  *metadata.StateMachine
-	healthFindings        actors.FindingBoard
+	healthFindings        actors.PublishedFindings
 	isMetadataLeader      bool
 	metadataTerm          uint64
 	metadataVoters        []raftcore.NodeID
@@ -129,7 +129,7 @@ func newTestCluster(t testing.TB, replaceAfterTicks int, racks ...string) *testC
 					SlowRoundTripMillis: 500,
 					Node:                1,
 					ElectionTicks:       testElectionTicks,
-					Board:               &r.healthFindings,
+					Findings:            &r.healthFindings,
 					Counters:            &actors.Counters{},
 					Logger:              silent,
 				}, opts...))

@@ -112,7 +112,7 @@ func (c *controller) brieflyUnreachableNodes() (nodes []raftcore.NodeID) {
 }
 
 func (c *controller) publishRebalanceStatus(s *rebalance.Status) {
-	if c.cfg.Board != nil {
-		c.cfg.Board.Rebalancing.Store(s)
+	if c.cfg.Findings != nil {
+		c.cfg.Findings.Rebalancing.Store(s)
 	}
 }

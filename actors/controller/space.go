@@ -276,7 +276,7 @@ func (c *controller) nodesLowOnSpace() (nodes []raftcore.NodeID) {
 }
 
 func (c *controller) publishNodesLowOnSpace(nodes []raftcore.NodeID) {
-	if c.cfg.Board != nil {
-		c.cfg.Board.NodesLowOnSpace.Store(&nodes)
+	if c.cfg.Findings != nil {
+		c.cfg.Findings.NodesLowOnSpace.Store(&nodes)
 	}
 }

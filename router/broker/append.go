@@ -263,7 +263,7 @@ func receiptFromResult(
 	// Report that at least a majority of the replicas has fsynced the entry, which holds for any
 	// committed entry. res can have a lower count, because a leader loses its count when it is
 	// deposed.
-	if st := h.Board.Load(); st != nil {
+	if st := h.Status.Load(); st != nil {
 		fsynced = max(fsynced, raftcore.QuorumSize(len(st.Voters)))
 	}
 

@@ -63,7 +63,7 @@ func TestAppendRejectsBeforeProposing(t *testing.T) {
 		}, reason.InvalidBatch},
 		"unknown topic with stale metadata": {func(f *fixture, it *item) {
 			it.TopicId++
-			f.metadataReplica.Board.Load().Term++
+			f.metadataReplica.Status.Load().Term++
 		}, reason.NoLeader},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -20,7 +20,7 @@ func (s *Appender) checkRoomForCopy(h *dispatch.Hosted, item *multiraftv1.Append
 
 	free, total := s.deps.Config.DiskSpace.Bytes()
 	if t := diskspace.ThresholdsFor(total); free >= max(t.Resume, t.Background/2) ||
-		h.Board.Load().Bytes < pausedCopyBytesMin {
+		h.Status.Load().Bytes < pausedCopyBytesMin {
 		return nil
 	}
 

@@ -41,7 +41,7 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
 		h, ok := t.Hosted(raftcore.GroupID(p.GetGroupId()))
-		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.Backend.Node() {
+		if !ok || h.Status.Load() == nil || h.Status.Load().Leader != d.deps.Backend.Node() {
 			continue
 		}
 

@@ -138,7 +138,7 @@ func TestFetchConfirmsOffsetOutOfRange(t *testing.T) {
 func TestFetchFailsUntilLeaderIsReady(t *testing.T) {
 	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a")
-		f.replica.Board.Load().Term++
+		f.replica.Status.Load().Term++
 
 		_, err := f.led().Read(t.Context(), 0, 1000)
 		wantReason(t, err, reason.NoLeader)
@@ -148,8 +148,8 @@ func TestFetchFailsUntilLeaderIsReady(t *testing.T) {
 func TestFetchFindsDivergence(t *testing.T) {
 	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.storeRecords("a", "b")
-		f.replica.Board.Load().Term++
-		f.replica.Board.Load().AppliedTerm++
+		f.replica.Status.Load().Term++
+		f.replica.Status.Load().AppliedTerm++
 
 		got, err := f.led().FindDivergence(t.Context(), testTerm, 2)
 		if got != nil || err != nil {
@@ -175,7 +175,7 @@ func TestFetchFromFollower(t *testing.T) {
 			t.Error("Follower(out-of-sync replica) returned a handle, want nil")
 		}
 
-		f.replica.Board.Load().InSync = true
+		f.replica.Status.Load().InSync = true
 		follower := selector.Follower(watch, 0, false)
 		c, err := follower.Read(t.Context(), 0, 1000)
 		if got := valuesOf(t, c.Batches); err != nil || got != "a" {

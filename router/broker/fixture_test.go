@@ -197,10 +197,10 @@ func (f *fixture) createTopic() {
 // newLeaderReplica returns a replica whose status a test may change in place, as long as the
 // broker's goroutines are blocked.
 func newLeaderReplica(g raftcore.GroupID) *dispatch.Hosted {
-	h := &dispatch.Hosted{Group: g, Replica: 1, Board: new(actors.Board)}
-	h.Board.Fail(g, 1, 1, "") // publishes a status, which has no failure because the reason is empty
+	h := &dispatch.Hosted{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
+	h.Status.Fail(g, 1, 1, "") // publishes a status, which has no failure because the reason is empty
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	st.Leader = 1
 	st.Term = testTerm
 	st.AppliedTerm = testTerm
@@ -208,8 +208,8 @@ func newLeaderReplica(g raftcore.GroupID) *dispatch.Hosted {
 	return h
 }
 
-func (f *fixture) setLeader(n raftcore.NodeID) { f.replica.Board.Load().Leader = n }
-func (f *fixture) failReplica()                { f.replica.Board.Fail(f.replica.Group, 1, 1, "disk error") }
+func (f *fixture) setLeader(n raftcore.NodeID) { f.replica.Status.Load().Leader = n }
+func (f *fixture) failReplica()                { f.replica.Status.Fail(f.replica.Group, 1, 1, "disk error") }
 func (f *fixture) removeReplica()              { f.table = dispatch.NewTable(f.table.Meta, f.metadataReplica) }
 
 // storeRecords commits one batch for each value.

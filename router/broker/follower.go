@@ -30,7 +30,7 @@ func (s ReplicaSelector) LocalRack() string {
 // reachable for an election timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	b := s.direct.deps.Backend
-	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node {
+	return followersInRack(l.replica.Status.Load(), rack, func(id raftcore.NodeID) *metav1.Node {
 		return lookupHealthyNode(b, id)
 	})
 }
@@ -66,7 +66,7 @@ func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool)
 	g := raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
 	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
-		if st := h.Board.Load(); st != nil {
+		if st := h.Status.Load(); st != nil {
 			leader = st.LastLeader
 		}
 	}
@@ -91,7 +91,7 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 		reader:      s.direct.broker.Reader,
 		replica:     w.replica,
 		partition:   uint32(partitionNumber),
-		Term:        w.replica.Board.Load().Term,
+		Term:        w.replica.Status.Load().Term,
 		Uncommitted: uncommitted,
 		WithMarkers: true,
 	}}
@@ -108,7 +108,7 @@ func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
 		return nil
 	}
 
-	if st := h.Board.Load(); st == nil || st.Failure != "" {
+	if st := h.Status.Load(); st == nil || st.Failure != "" {
 		return nil
 	}
 	return &Follower{Led{reader: d.broker.Reader, replica: h, partition: uint32(partitionNumber)}}
@@ -128,7 +128,7 @@ type Follower struct {
 // slightly ahead of the follower. If records are still missing afterward, the next read returns an
 // error.
 func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadline time.Time) {
-	if from <= f.localReader.replica.Board.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
+	if from <= f.localReader.replica.Status.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
 		return
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)

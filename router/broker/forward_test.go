@@ -33,8 +33,9 @@ func TestRouteFindsNextHop(t *testing.T) {
 		"no hop left": {setUp: follow, origin: request.Origin{ForwardedHops: 2}, wantErr: reason.NotLeader},
 		"no forward":  {setUp: follow, origin: noForward, wantErr: reason.NotLeader},
 		"election":    {setUp: func(f *fixture) { f.setLeader(0) }, wantErr: reason.NoLeader},
-		"starting":    {setUp: func(f *fixture) { f.replica.Board = new(actors.Board) }, wantErr: reason.NoLeader},
-		"stopping":    {setUp: func(f *fixture) { f.stop() }, wantErr: reason.Stopping},
+		"starting": {setUp: func(f *fixture) { f.replica.Status = new(actors.PublishedStatus) },
+			wantErr: reason.NoLeader},
+		"stopping": {setUp: func(f *fixture) { f.stop() }, wantErr: reason.Stopping},
 
 		"failed":             {setUp: (*fixture).failReplica, wantNode: 2},
 		"failed, no forward": {setUp: (*fixture).failReplica, origin: noForward, wantErr: reason.ReplicaFailed},

@@ -53,7 +53,7 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 
 // LogStart returns the log start offset as the replica last published it. It does not read the
 // store.
-func (l *Led) LogStart() raftcore.Offset { return l.replica.Board.Load().LogStart }
+func (l *Led) LogStart() raftcore.Offset { return l.replica.Status.Load().LogStart }
 
 // CurrentOffsets returns the partition's offsets, including every append that was acknowledged
 // before the call.

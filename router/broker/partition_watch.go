@@ -43,13 +43,13 @@ func (d *Direct) WatchPartition(
 		return WatchedReplica{}
 	}
 
-	h.Board.Watch(&w.watch)
-	switch st, self := h.Board.Load(), d.deps.Backend.Node(); {
+	h.Status.Watch(&w.watch)
+	switch st, self := h.Status.Load(), d.deps.Backend.Node(); {
 	case st == nil: // the replica is still starting
 		return WatchedReplica{Electing: true}
 	case st.Failure != "":
 		return WatchedReplica{Failed: true}
-	case h.Board.Stopped():
+	case h.Status.Stopped():
 		return WatchedReplica{}
 	case st.Leader != self || st.AppliedTerm != st.Term:
 		return WatchedReplica{Term: st.Term, Electing: st.Leader == 0 || st.Leader == self}
@@ -71,11 +71,11 @@ func (d *Direct) WatchPartition(
 // StoredOffsets returns the offsets of the watched replica, which may lag behind the leader's. It
 // returns false if this node has no replica, or the replica is still starting.
 func (w *PartitionWatch) StoredOffsets() (Offsets, bool) {
-	if w.replica == nil || w.replica.Board.Load() == nil {
+	if w.replica == nil || w.replica.Status.Load() == nil {
 		return Offsets{}, false
 	}
 
-	b := w.replica.Board.StoredBounds()
+	b := w.replica.Status.StoredBounds()
 	return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, true
 }
 
@@ -85,7 +85,7 @@ func (w *PartitionWatch) Stop() {
 		return
 	}
 
-	w.replica.Board.Unwatch(&w.watch)
+	w.replica.Status.Unwatch(&w.watch)
 	if w.session != nil {
 		lag.LeaveFetchSession(w.replica, w.session)
 	}

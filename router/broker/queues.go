@@ -82,7 +82,7 @@ func (l *Led) readForQueue(ctx context.Context, from raftcore.Offset, bytesMax, 
 
 		// While the bucket is down, trying each section in turn would never reach the local jobs.
 		if remote, ok := errors.AsType[*partition.RemoteError](err); ok && !tiering.IsLost(err) {
-			remote.End = max(remote.End, l.replica.Board.Load().Tiering.End)
+			remote.End = max(remote.End, l.replica.Status.Load().Tiering.End)
 		}
 		return records, err
 	}

@@ -24,7 +24,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 	}
 
 	b := r.reader.deps.Backend
-	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
+	n := nearestReplicaNode(b.Node(), r.replica.Status.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
 		return lookupHealthyNode(b, id)
 	})
 	if n.GetClientAddr() == "" ||
@@ -67,7 +67,7 @@ func (r *readCursor) checkFollowerInSync() error {
 	}
 
 	b := r.reader.deps.Backend
-	st := r.replica.Board.Load()
+	st := r.replica.Status.Load()
 	if st.Leader == b.Node() || r.replica.ServesFollowerReads() {
 		return nil
 	}

@@ -63,8 +63,8 @@ func TestNearestReplicaNode(t *testing.T) {
 func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, request.Config{}).Reader
-	replica := &dispatch.Hosted{Board: new(actors.Board)}
-	replica.Board.Fail(2, 1, 1, "broken")
+	replica := &dispatch.Hosted{Status: new(actors.PublishedStatus)}
+	replica.Status.Fail(2, 1, 1, "broken")
 
 	cursor := func(rack string) *readCursor {
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}

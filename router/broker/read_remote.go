@@ -54,7 +54,7 @@ func awaitRemoteSection(ctx context.Context, err error, deadline time.Time) bool
 
 // HasRemoteRecords reports whether a search by time may have to wait for the bucket.
 func (l *Led) HasRemoteRecords() bool {
-	s := l.replica.Board.Load()
+	s := l.replica.Status.Load()
 	return s.Tiering.End > s.LogStart
 }
 
@@ -62,5 +62,5 @@ func (l *Led) HasRemoteRecords() bool {
 // tiered storage is on.
 func (l *Led) RemoteEnd() (end raftcore.Offset, isTiered bool) {
 	topic, _ := l.reader.deps.Backend.Table().Meta.Topic(l.topicID)
-	return l.replica.Board.Load().Tiering.End, metadata.IsTiered(topic.GetConfig())
+	return l.replica.Status.Load().Tiering.End, metadata.IsTiered(topic.GetConfig())
 }

@@ -67,7 +67,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	h, ok := t.Hosted(g)
 	var st *actors.Status
 	if ok {
-		st = h.Board.Load()
+		st = h.Status.Load()
 	}
 	if st == nil || st.Failure != "" {
 		return s.relayRead(ctx, t, g, st, req, out)

@@ -37,7 +37,7 @@ func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.Compaction
 //
 // The function runs in the log cleaner and in replicas, so it reads only the immutable state that the
 // Router publishes.
-func (r *routerState) compactionRoom(leader *actors.Board) int64 {
+func (r *routerState) compactionRoom(leader *actors.PublishedStatus) int64 {
 	room, measured := r.cfg.Replica.Space.CompactionRoom()
 	if !measured && r.cfg.Replica.Space.Level() == actors.DiskSpaceEnough {
 		room = math.MaxInt64

@@ -25,7 +25,7 @@ type Sender interface {
 
 // Config configures a Router. Replica is the template for the configs of all replicas. The Router
 // fills in these fields for each replica: Group, Incarnation, OpenMachine, Writer, Vouch, Gone,
-// Leaving, Silent, Returned, BestSuccessors, OnApplied, Campaign, Board, Ticks, Time, AskSettings,
+// Leaving, Silent, Returned, BestSuccessors, OnApplied, Campaign, PublishedStatus, Ticks, Time, AskSettings,
 // Compact and TransactionCluster.
 type Config struct {
 	Replica  actors.ReplicaConfig
@@ -50,10 +50,10 @@ type Config struct {
 	// run since then, so that the cluster can finalize the upgrade automatically. If KnownSince is
 	// 0, the node does not report that duration.
 	KnownSince int64
-	// MetadataKeep limits the applied entries that the metadata Raft group retains in its log. Zero
+	// MetadataLogRetention limits the applied entries that the metadata Raft group retains in its log. Zero
 	// means 4096 entries or 16 MiB.
-	MetadataKeep actors.Keep
-	Limits       Limits
+	MetadataLogRetention actors.LogRetention
+	Limits               Limits
 	// MessageLosses returns a number that changes whenever a control message or a status report may
 	// have been lost, and again when a broken connection is restored. While the number is constant,
 	// the node seldom repeats what it has already sent. If MessageLosses is nil, the node assumes
@@ -131,4 +131,4 @@ func (l Limits) withDefaults() Limits {
 // metadataLogRetentionDefault is the default size limit of the metadata Raft group's log. Nothing
 // else truncates that log. At ten metadata changes per second, a node can be down for seven minutes
 // and still catch up without a snapshot.
-var metadataLogRetentionDefault = actors.Keep{Entries: 4096, Bytes: 16 << 20}
+var metadataLogRetentionDefault = actors.LogRetention{Entries: 4096, Bytes: 16 << 20}

@@ -21,7 +21,7 @@ func (r *statusReporter) startController(ctx actor.Context) {
 
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTimeoutTicks(), r.cfg.Replica.Logger
-	cfg.Board = &r.cfg.Tables.Findings
+	cfg.Findings = &r.cfg.Tables.Findings
 	cfg.Counters = r.cfg.Replica.Counters
 	cfg.LedPerReportMax = r.cfg.Limits.LedPerReportMax
 	r.controller = ctx.SpawnPrefix(controller.Props(cfg, r.cfg.Props...), "controller")
@@ -49,7 +49,7 @@ func (r *statusReporter) clusterView(live *Liveness) *controller.ClusterTick {
 		StoppingNodes:         live.stoppingNodes,
 		DemotedNodes:          live.demotedNodes,
 		PossiblyDownNodes:     slices.Concat(live.unresponsiveNodes, live.recentlyRecoveredNodes),
-		StoredClusterVersion:  r.cfg.Replica.Gate.Version(),
+		StoredClusterVersion:  r.cfg.Replica.VersionGate.Version(),
 	}
 
 	if r.meta.HasExpiringState() {
@@ -59,7 +59,7 @@ func (r *statusReporter) clusterView(live *Liveness) *controller.ClusterTick {
 	}
 
 	if h := r.replicasByGroup[raftcore.MetadataGroup]; h != nil {
-		w.MetadataReplicaStatus = h.Board.Load()
+		w.MetadataReplicaStatus = h.Status.Load()
 		w.MetadataReplicaPID = h.PID
 	}
 	return w
@@ -144,7 +144,7 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 		}
 	case raftv1.Control_KIND_TRANSFERRING:
 		if h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]; ok {
-			h.Board.RecordTransfer(c.GetTerm(), leadership.ReasonFromWire(c.GetTransferReason()))
+			h.Status.RecordTransfer(c.GetTerm(), leadership.ReasonFromWire(c.GetTransferReason()))
 		}
 	}
 }

@@ -45,7 +45,7 @@ func StartCore(cfg Config) *Core {
 
 	cfg.Writer.Log = cfg.Replica.Log
 	cfg.Writer.Tracing = cfg.Replica.Tracing
-	cfg.Writer.Gate = cfg.Replica.Gate
+	cfg.Writer.VersionGate = cfg.Replica.VersionGate
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler) // our actors log the relevant events themselves
 	}))
@@ -96,7 +96,7 @@ func (c *Core) Informed() bool {
 }
 
 // Version returns the highest cluster version that this node may use in its proposals.
-func (c *Core) Version() raftcore.Version { return c.cfg.Replica.Gate.Version() }
+func (c *Core) Version() raftcore.Version { return c.cfg.Replica.VersionGate.Version() }
 
 // Findings returns the replica placement problems that the Controller cannot resolve. Only the
 // metadata leader's Controller reports any.

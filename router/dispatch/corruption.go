@@ -39,7 +39,7 @@ func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.Corrupt
 		b.cfg.Writer.OnFailure(d)
 	case b.requestRepair(ctx, d):
 		// The entry of an empty replica can be part of a partial copy, which the Repairer ignores.
-		if h != nil && !h.actorStopped && isEmptyReplica(h.Board.Load()) {
+		if h != nil && !h.actorStopped && isEmptyReplica(h.Status.Load()) {
 			ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
 		}
 	// Ignore the corruption report if the replica was deleted or is already known to be corrupt. If
@@ -51,7 +51,7 @@ func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.Corrupt
 	// Notify the replica of the corruption, unless the replica is already waiting to be replaced.
 	// Notifying a waiting replica could make it reread the corrupt value and trigger another
 	// report, in an endless loop.
-	case !isAwaitingReplacement(h.Board.Load()):
+	case !isAwaitingReplacement(h.Status.Load()):
 		ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
 	}
 }
@@ -106,7 +106,7 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 		b.cfg.Writer.OnFailure(fmt.Errorf("the metadata Raft group: %w", h.corruption))
 	case h != nil && h.Replica == m.Replica:
 		// The replica that was marked as corrupt still exists, so publish the mark in its status.
-		h.Board.Mark(m, b.cfg.Replica.Node)
+		h.Status.Mark(m, b.cfg.Replica.Node)
 	}
 }
 
@@ -116,14 +116,14 @@ func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 	h := &Hosted{
 		Group:        m.Group,
 		Replica:      m.Replica,
-		Board:        &actors.Board{Changes: b.replicaStatusCache.statusChanges},
+		Status:       &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges},
 		tickCounter:  &actors.TickCount{},
 		actorStopped: true,
 		PID:          actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)),
 		corruption:   &store.CorruptionError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
 	}
 
-	h.Board.Mark(m, b.cfg.Replica.Node)
+	h.Status.Mark(m, b.cfg.Replica.Node)
 	b.registerReplica(h)
 }
 

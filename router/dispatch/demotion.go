@@ -82,7 +82,7 @@ func (r *Router) transferLeadershipsIfDemoted(ctx actor.Context, live *Liveness)
 
 		// The pin and the preference do not matter here, because the replica picks the successor.
 		isBetter := func(n raftcore.NodeID) bool { return !live.MayBeDown(n) && why(n) != leadership.ReasonUnknown }
-		voters := h.Board.Load().Voters
+		voters := h.Status.Load().Voters
 		better := slices.IndexFunc(voters, isBetter)
 		if better < 0 {
 			continue

@@ -23,7 +23,7 @@ func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 			actors.FailRequest(it.Msg, ErrNotHosted)
 			continue
 		}
-		if s := h.Board.Load(); s != nil && s.Failure != "" {
+		if s := h.Status.Load(); s != nil && s.Failure != "" {
 			actors.FailRequest(it.Msg, actors.ErrStopped)
 			continue
 		}
@@ -164,7 +164,7 @@ func (r *Router) logPeerReplicaFailure(n raftcore.NodeID, g raftcore.GroupID) {
 	if !ok || slices.Contains(h.peersWithFailedReplica, n) {
 		return
 	}
-	if s := h.Board.Load(); s == nil || !slices.Contains(s.Voters, n) && !slices.Contains(s.Learners, n) {
+	if s := h.Status.Load(); s == nil || !slices.Contains(s.Voters, n) && !slices.Contains(s.Learners, n) {
 		return
 	}
 
@@ -189,7 +189,7 @@ func (h *livenessTracker) handleNodeExit(ctx actor.Context, n raftcore.NodeID) {
 	led := 0
 	for _, g := range h.groupIDs {
 		to := h.replicasByGroup[g]
-		if s := to.Board.Load(); s != nil && s.Leader == n {
+		if s := to.Status.Load(); s != nil && s.Leader == n {
 			ctx.Send(to.PID, &actors.NodeExited{Node: n, CampaignAfterTicks: led / h.cfg.Limits.ElectionsPerTick})
 			led++
 		}

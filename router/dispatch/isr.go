@@ -15,7 +15,7 @@ const announcedVotersMax = 2 * metadata.ReplicasMax
 func (c *Core) NodesOutsideISR(g raftcore.GroupID) []raftcore.NodeID {
 	leader := c.Leader(g)
 	if h, ok := c.Table().Hosted(g); ok && leader.Node == c.Node() {
-		if st := h.Board.Load(); st != nil {
+		if st := h.Status.Load(); st != nil {
 			return st.NodesOutsideISR()
 		}
 	}

@@ -78,7 +78,7 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	t.Leaders.mu.RUnlock()
 
 	if h, ok := t.Load().Hosted(g); ok {
-		if st := h.Board.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
+		if st := h.Status.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
 			l = Leader{st.Leader, st.Term}
 		}
 	}
@@ -92,7 +92,7 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 // sentLeaderAnnouncement records what the node last announced about a replica's leadership.
 type sentLeaderAnnouncement struct {
 	term       uint64
-	outsideISR uint64 // see actors.Standing
+	outsideISR uint64 // see actors.StatusSummary
 }
 
 // leaderAnnouncer announces to all other nodes which Raft groups this node leads.
@@ -241,7 +241,7 @@ func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (t
 
 func newLeaderAnnouncementMessage(h *Hosted, term uint64) *raftv1.Control {
 	c := &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(h.Group), Term: term}
-	for _, n := range h.Board.Load().NodesOutsideISR() {
+	for _, n := range h.Status.Load().NodesOutsideISR() {
 		c.OutOfSyncNodes = append(c.OutOfSyncNodes, uint64(n))
 	}
 	return c

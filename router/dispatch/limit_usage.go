@@ -8,7 +8,7 @@ func (t *Table) LimitUsage() []capacity.Usage {
 	all := t.Meta.Usage()
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
-		if st := h.Board.Load(); st != nil && st.Failure == "" {
+		if st := h.Status.Load(); st != nil && st.Failure == "" {
 			all = append(all, st.Limits...)
 		}
 	}
@@ -24,7 +24,7 @@ func (t *Table) rankTopicsByProducers(r *capacity.Ranking) {
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
 		topic, _, isPartition := t.Meta.Partition(g)
-		if st := h.Board.Load(); isPartition && st != nil {
+		if st := h.Status.Load(); isPartition && st != nil {
 			r.Add(topic.GetName(), st.ProducerBytes)
 		}
 	}

@@ -241,7 +241,7 @@ func TestStatusReportsCoverAllFailedReplicas(t *testing.T) {
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
 	core.cfg.Limits.FailedPerReportMax = 2
 	for g := range raftcore.GroupID(3) {
-		core.replicasByGroup[g+2].Board.Fail(g+2, 5, 1, "planted")
+		core.replicasByGroup[g+2].Status.Fail(g+2, 5, 1, "planted")
 	}
 
 	seen := map[uint64]int{}

@@ -108,7 +108,7 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 		return
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if st == nil || st.Leader == 0 {
 		return
 	}

@@ -141,7 +141,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 
 // knowsLeaderOrHasFailed reports whether the replica knows a leader or has failed.
 func (h *Hosted) knowsLeaderOrHasFailed() bool {
-	st := h.Board.Load()
+	st := h.Status.Load()
 	return st != nil && (st.Leader != 0 || st.Failure != "")
 }
 
@@ -149,13 +149,13 @@ func (h *Hosted) knowsLeaderOrHasFailed() bool {
 // toward the limit on starting replicas. That is the case if it has failed, follows a leader, or is
 // quiesced. If quiescing is disabled, becoming the leader is enough.
 func (p *replicaThrottler) hasFinishedStarting(h *Hosted) bool {
-	st := h.Board.Load()
+	st := h.Status.Load()
 	return h.knowsLeaderOrHasFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
 }
 
 // isFirstVoter reports whether the replica comes first in its Raft group's voter list.
 func (h *Hosted) isFirstVoter() bool {
-	st := h.Board.Load()
+	st := h.Status.Load()
 	return st != nil && len(st.VoterIDs) > 0 && st.VoterIDs[0] == st.Replica
 }
 
@@ -186,7 +186,7 @@ func (p *replicaThrottler) notifyAllReplicas(
 	first := 0
 	for _, g := range p.groupIDs {
 		h := p.replicasByGroup[g]
-		if s := h.Board.Load(); s != nil && s.Leader != 0 && s.Leader != n {
+		if s := h.Status.Load(); s != nil && s.Leader != 0 && s.Leader != n {
 			later = append(later, g)
 			continue
 		}

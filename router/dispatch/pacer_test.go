@@ -15,7 +15,7 @@ import (
 func (r *coreFixture) countLeadersAndCandidates() (leaders, candidates int) {
 	for _, g := range r.core.Table().Groups()[1:] {
 		h, _ := r.core.Table().Hosted(g)
-		if st := h.Board.Load(); st.Role == raftcore.Leader {
+		if st := h.Status.Load(); st.Role == raftcore.Leader {
 			leaders++
 		} else if st.Role != raftcore.Follower {
 			candidates++
@@ -68,7 +68,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		led = 0
 		for _, g := range r.core.Table().Groups()[1:] {
 			h, _ := r.core.Table().Hosted(g)
-			if st := h.Board.Load(); st.Role == raftcore.Leader {
+			if st := h.Status.Load(); st.Role == raftcore.Leader {
 				led++
 				if !st.Quiet {
 					awake++
@@ -172,9 +172,9 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 
 	for g := range raftcore.GroupID(many) {
 		w.routerActor.registerReplica(&Hosted{
-			Group: 100 + g,
-			PID:   actor.NewPID(replica.Address, replica.Id),
-			Board: led.Board,
+			Group:  100 + g,
+			PID:    actor.NewPID(replica.Address, replica.Id),
+			Status: led.Status,
 		})
 	}
 
@@ -204,7 +204,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 				told[ctx.Self().Id] = true
 			}
 		}, actor.WithDispatcher(w)))
-		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: pid, Board: led.Board})
+		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: pid, Status: led.Status})
 	}
 
 	for start := range uint64(10) { // node 2 restarts faster than all replicas can be notified
@@ -247,9 +247,9 @@ func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	for g := range raftcore.GroupID(5 * replicaWakesPerTickMax) {
 		w.routerActor.registerReplica(&Hosted{
-			Group: 100 + g,
-			PID:   actor.NewPID(replica.Address, replica.Id),
-			Board: led.Board,
+			Group:  100 + g,
+			PID:    actor.NewPID(replica.Address, replica.Id),
+			Status: led.Status,
 		})
 	}
 

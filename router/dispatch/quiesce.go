@@ -72,7 +72,7 @@ func (h *livenessTracker) announceFailedReplicas() {
 		return
 	}
 	for _, failed := range h.refreshReplicaStatusCache().failedReplicas {
-		h.notifyPeersOfReplicaFailure(failed.Board.Load())
+		h.notifyPeersOfReplicaFailure(failed.Status.Load())
 	}
 }
 

@@ -18,13 +18,13 @@ type peerFailureFixture struct {
 	*coreFixture
 	routerActor           *Router
 	routerPID             *actor.PID
-	replicaStatusBoard    *actors.Board
+	replicaStatusBoard    *actors.PublishedStatus
 	messagesSentToReplica []any
 }
 
 func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	t.Helper()
-	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatusBoard: &actors.Board{}}
+	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatusBoard: &actors.PublishedStatus{}}
 	w.addSecondNode(t)
 	opts := []actor.PropsOption{actor.WithDispatcher(w)}
 	root := w.core.system.Root
@@ -41,7 +41,7 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	w.routerActor.meta = w.core.Table().Meta
 	w.routerActor.clockActor = sink
 	w.replicaStatusBoard.Changes = w.routerActor.replicaStatusCache.statusChanges
-	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Board: w.replicaStatusBoard})
+	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Status: w.replicaStatusBoard})
 	w.routerActor.cfg.Tables = NewTables()
 	w.routerActor.publishRoutingTable()
 	w.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -182,7 +182,7 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	other.startCoreAndElectLeaders()
 
 	h, _ := other.core.Table().Hosted(7)
-	h.Board.Changes = w.routerActor.replicaStatusCache.statusChanges
+	h.Status.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(h)
 	w.routerActor.publishRoutingTable()
 
@@ -204,7 +204,7 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 		t.Fatalf("sent %d failure notices for a healthy replica, want 0", n)
 	}
 
-	h.Board.Fail(7, 1, 1, "broken")
+	h.Status.Fail(7, 1, 1, "broken")
 	if n := said(); n != 3 {
 		t.Errorf("sent %d failure notices in three election timeouts, want 3", n)
 	}

@@ -384,7 +384,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Campaign = campaign
 	cfg.FirstProposal = b.restartsAfterUndelete[g] * proposalIDsPerActorStart
 	cfg.Writer = b.logWriter
-	cfg.Board = &actors.Board{Changes: b.replicaStatusCache.statusChanges}
+	cfg.Status = &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges}
 	cfg.Ticks = &actors.TickCount{}
 
 	self := ctx.Self()
@@ -420,7 +420,7 @@ func (b *replicaReconciler) spawnReplica(
 		// The metadata Raft group uses the local clock instead of the majority's time, because
 		// nodes exchange clock readings only after they are registered in the metadata.
 		cfg.Time = nil
-		cfg.Keep = cmp.Or(b.cfg.MetadataKeep, metadataLogRetentionDefault)
+		cfg.LogRetention = cmp.Or(b.cfg.MetadataLogRetention, metadataLogRetentionDefault)
 		cfg.GoesQuiet = false
 		cfg.OnApplied = func(m actors.Machine) {
 			root.Send(self, &MetadataApplied{m.(MetadataStateReader).State()})
@@ -434,7 +434,7 @@ func (b *replicaReconciler) spawnReplica(
 		cfg.Tiering = policies.Tiering
 	}
 
-	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
+	h := &Hosted{Group: g, Replica: id, Status: cfg.Status, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))
 	b.registerReplica(h)
 	b.sendTargetMembership(ctx, g)

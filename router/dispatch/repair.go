@@ -92,7 +92,7 @@ func (b *replicaReconciler) handleRepairStatus(ctx actor.Context, m *actors.Repa
 	case h.actorStopped && h.corruptionAwaitingRepair != nil && m.State == actors.NoRepair:
 		b.unregisterAndFlushReplica(ctx, h)
 	case h.actorStopped && h.corruptionAwaitingRepair != nil:
-		h.Board.ShowRepair(*m)
+		h.Status.ShowRepair(*m)
 	// Forward the repair status to the replica only if it has changed, because every message wakes
 	// a quiesced replica.
 	case h.repairStatus.State != m.State || h.repairStatus.Generation != m.Generation:

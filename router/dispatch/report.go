@@ -60,7 +60,7 @@ func (r *statusReporter) sendReport(ctx actor.Context, messagesMayBeLost bool) {
 		return
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if st == nil || st.Leader == 0 {
 		r.controllerTerm = 0
 		return
@@ -109,7 +109,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 
 	for _, h := range nextRoundRobinBatch(all.failedReplicas, &r.nextFailedReplicaIndex,
 		r.cfg.Limits.FailedPerReportMax) {
-		rep.Failed = append(rep.Failed, newFailedReplicaReport(h.Board.Load()))
+		rep.Failed = append(rep.Failed, newFailedReplicaReport(h.Status.Load()))
 	}
 
 	rep.CorruptCount = uint32(len(all.corruptReplicas))
@@ -117,7 +117,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		r.cfg.Limits.FailedPerReportMax) {
 		// Check again, because the replica may have been repaired or stopped since the list was
 		// cached.
-		if st := h.Board.Load(); st.Standing().Corrupt {
+		if st := h.Status.Load(); st.Summarize().Corrupt {
 			rep.Corrupt = append(rep.Corrupt, &raftv1.CorruptReplica{
 				GroupId:   uint64(st.Group),
 				ReplicaId: uint64(st.Replica),
@@ -150,14 +150,14 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 func (r *statusReporter) nextLeaderReplicaReports(leaders []leaderReplica) (reports []*raftv1.LedGroup) {
 	now := r.liveness.currentTick
 	for _, h := range nextRoundRobinBatch(leaders, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
-		st := h.Board.Load()
+		st := h.Status.Load()
 		isFresh := now-h.lastLeaderReport.tick < r.leaderRefreshTicks(len(leaders))
 		if st == h.lastLeaderReport.status && isFresh && now >= r.repeatAllUntilTick {
 			continue
 		}
 
 		// Check again, because the replica may have lost leadership since the list was cached.
-		if st.Standing().Leads != 0 {
+		if st.Summarize().Leads != 0 {
 			h.lastLeaderReport = sentLeaderReport{st, now}
 			reports = append(reports, newLeaderReplicaReport(st))
 		}

@@ -26,7 +26,7 @@ func newReporterFixture(t *testing.T, leadersPerReport int) reporterFixture {
 	router.groupIDs = r.core.Table().groupIDs
 	for _, g := range router.groupIDs {
 		h, _ := r.core.Table().Hosted(g)
-		router.replicasByGroup[g] = &Hosted{Group: g, Board: h.Board}
+		router.replicasByGroup[g] = &Hosted{Group: g, Status: h.Status}
 	}
 
 	f := reporterFixture{r, &router.statusReporter}

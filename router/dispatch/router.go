@@ -242,10 +242,10 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		r.cfg.Replica.Logger.Error("replica failed", "group", h.Group, "reason", reason)
 	}
 
-	if s := h.Board.Load(); s != nil {
+	if s := h.Status.Load(); s != nil {
 		r.notifyPeersOfReplicaFailure(s)
 	}
-	h.Board.Fail(h.Group, h.Replica, r.cfg.Replica.Node, fmt.Sprint(reason))
+	h.Status.Fail(h.Group, h.Replica, r.cfg.Replica.Node, fmt.Sprint(reason))
 }
 
 // handleRouterPanic handles a panic of the Router itself.

@@ -193,10 +193,10 @@ func (r *coreFixture) createTopic(name string, partitions uint32) {
 func (r *coreFixture) publishedReplicaStatus(g raftcore.GroupID) *actors.Status {
 	r.t.Helper()
 	h, ok := r.core.Table().Hosted(g)
-	if !ok || h.Board.Load() == nil {
+	if !ok || h.Status.Load() == nil {
 		r.t.Fatalf("group %d has no published replica status, want a hosted replica", g)
 	}
-	return h.Board.Load()
+	return h.Status.Load()
 }
 
 func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {

@@ -61,7 +61,7 @@ func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 // transfer, so idle partitions keep their leader.
 func (c *Core) RoomFor(h *Hosted) error {
 	level := c.cfg.Replica.Space.Level()
-	voters := h.Board.Load().Voters
+	voters := h.Status.Load().Voters
 	full := c.Table().Full
 	if level != actors.DiskSpaceEnough {
 		full = append(slices.Clone(full), c.Node())

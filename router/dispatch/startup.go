@@ -19,7 +19,7 @@ func (r *Router) advanceStartup(ctx actor.Context) {
 	}
 	if !h.knowsLeaderOrHasFailed() {
 		// The first voter campaigns when it is woken.
-		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 && st.Voters[0] != r.cfg.Replica.Node {
+		if st := h.Status.Load(); st != nil && len(st.Voters) > 0 && st.Voters[0] != r.cfg.Replica.Node {
 			r.sendWake(st.Voters[0], raftcore.MetadataGroup)
 		}
 		return

@@ -19,12 +19,12 @@ type replicaStatusCache struct {
 type leaderReplica struct {
 	*Hosted
 	term       uint64
-	outsideISR uint64 // see actors.Standing
+	outsideISR uint64 // see actors.StatusSummary
 }
 
 // refreshReplicaStatusCache returns the cached lists of the local replicas that lead, have failed
 // or are corrupt. It rebuilds the lists if necessary. A replica's status can change at any time, so
-// load it from Hosted.Board if the latest value is needed.
+// load it from Hosted.PublishedStatus if the latest value is needed.
 func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 	c := &r.replicaStatusCache
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {
@@ -39,7 +39,7 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 
 	for _, g := range r.groupIDs {
 		h := r.replicasByGroup[g]
-		s := h.Board.Load().Standing()
+		s := h.Status.Load().Summarize()
 		c.diskStalled = c.diskStalled || s.Stalled
 		if s.Corrupt {
 			c.corruptReplicas = append(c.corruptReplicas, h)

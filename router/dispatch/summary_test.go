@@ -27,16 +27,16 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
 		here[g] = &Hosted{
-			Group: g,
-			PID:   actor.NewPID("", fmt.Sprint(g)),
-			Board: &actors.Board{Changes: r.replicaStatusCache.statusChanges},
+			Group:  g,
+			PID:    actor.NewPID("", fmt.Sprint(g)),
+			Status: &actors.PublishedStatus{Changes: r.replicaStatusCache.statusChanges},
 		}
 		r.registerReplica(here[g])
 	}
 
 	failed()
-	here[9].Board.Fail(9, 1, 1, "a reason")
-	here[3].Board.Fail(3, 1, 1, "a reason")
+	here[9].Status.Fail(9, 1, 1, "a reason")
+	here[3].Status.Fail(3, 1, 1, "a reason")
 	failed(3, 9)
 	r.unregisterReplica(here[3])
 	failed(9)

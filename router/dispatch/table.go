@@ -19,7 +19,7 @@ type Hosted struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	PID     *actor.PID
-	Board   *actors.Board
+	Status  *actors.PublishedStatus
 	// Joined is true if this replica was created after the node started, as a new member of an
 	// existing Raft group.
 	Joined bool
@@ -51,8 +51,8 @@ type Hosted struct {
 // serve consumers without contacting the leader. Use an actors.Watch to be notified when the result
 // changes.
 func (h *Hosted) ServesFollowerReads() bool {
-	st := h.Board.Load()
-	return st != nil && st.InSync && !h.Board.Stopped()
+	st := h.Status.Load()
+	return st != nil && st.InSync && !h.Status.Stopped()
 }
 
 // localReplicaSet is an immutable set of this node's replicas. Successive routing tables share one
@@ -111,7 +111,7 @@ type Tables struct {
 	// leader first confirms that.
 	metadataConfirmedAtMillis atomic.Pointer[int64]
 	// Findings holds the replica placement problems that the Controller cannot resolve.
-	Findings actors.FindingBoard
+	Findings actors.PublishedFindings
 	// Leaders caches the leaderships that other nodes have announced.
 	Leaders Leaders
 
@@ -139,6 +139,6 @@ func (t *Table) IsMetadataCurrent() bool {
 		return false
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	return st != nil && st.Leader != 0 && st.AppliedTerm == st.Term
 }

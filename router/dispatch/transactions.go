@@ -59,7 +59,7 @@ func (c transactionMessageRouter) Respond(to transaction.Address, m *coordinator
 // be woken needlessly if it is quiesced.
 func (c transactionMessageRouter) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
-	if !ok || h.Board.Load().Standing().Leads == 0 {
+	if !ok || h.Status.Load().Summarize().Leads == 0 {
 		return
 	}
 

@@ -22,7 +22,7 @@ func (c *Core) Raise(v raftcore.Version) {
 // with an older build since that check. raiseClusterVersion therefore does nothing while a
 // restarted node has not registered again.
 func (r *Router) raiseClusterVersion(ctx actor.Context, m *controller.UpgradeClusterVersionRequest) {
-	if m.Version <= r.cfg.Replica.Gate.Version() {
+	if m.Version <= r.cfg.Replica.VersionGate.Version() {
 		return
 	}
 

@@ -70,9 +70,9 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		}
 
 		h := r.core.Table()
-		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
+		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Status.Load().HighWatermark != 2 {
 			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)",
-				len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
+				len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Status.Load().HighWatermark)
 		}
 	})
 }

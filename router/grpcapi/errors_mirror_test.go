@@ -101,13 +101,13 @@ func (r *rpcErrorFixture) addMirrorCases() {
 // addRoutingErrorCases replaces addReplicaErrorCases for an RPC that the metadata leader serves
 // without sending a message to its replica.
 func (r *rpcErrorFixture) addRoutingErrorCases(rpc string, call func() error) {
-	failed := new(actors.Board)
+	failed := new(actors.PublishedStatus)
 	failed.Fail(raftcore.MetadataGroup, 1, r.id, "planted")
 
 	for want, replicas := range map[reason.Reason][]*dispatch.Hosted{
 		reason.NotLeader:     nil,
-		reason.NoLeader:      {{Group: raftcore.MetadataGroup, Board: new(actors.Board)}},
-		reason.ReplicaFailed: {{Group: raftcore.MetadataGroup, Board: failed}},
+		reason.NoLeader:      {{Group: raftcore.MetadataGroup, Status: new(actors.PublishedStatus)}},
+		reason.ReplicaFailed: {{Group: raftcore.MetadataGroup, Status: failed}},
 	} {
 		r.addCase(rpc, want, func() error {
 			r.interceptingCore.frozenTable.Store(dispatch.NewTable(r.core.Table().Meta, replicas...))

@@ -321,7 +321,7 @@ func (n *testNode) coreConfig() dispatch.Config {
 			Log:            n.kv,
 			Clock:          n,
 			Snapshots:      n,
-			Gate:           actors.NewVersionGate(raftcore.OldestRunningVersion, nil),
+			VersionGate:    actors.NewVersionGate(raftcore.OldestRunningVersion, nil),
 			Counters:       &n.actorCounters,
 			Core:           &raftcore.Counters{},
 			Logger:         slog.New(slog.DiscardHandler),

@@ -23,17 +23,17 @@ func (c *testCluster) leaderAndFollower() (leader, follower *testNode) {
 		leader, follower = nil, nil
 		for _, n := range c.nodes {
 			h := firstPartitionReplica(n)
-			if h == nil || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
+			if h == nil || h.Status.Load() == nil || h.Status.Load().Leader == 0 {
 				return false
 			}
 
-			if h.Board.Load().Leader == n.id {
+			if h.Status.Load().Leader == n.id {
 				leader = n
 			} else {
 				follower = n
 			}
 		}
-		return leader != nil && follower != nil && firstPartitionReplica(follower).Board.Load().Leader == leader.id
+		return leader != nil && follower != nil && firstPartitionReplica(follower).Status.Load().Leader == leader.id
 	})
 	return leader, follower
 }

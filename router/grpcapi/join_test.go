@@ -33,7 +33,7 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 		testkit.Eventually(t, "the node leads", func() bool {
 			core.Tick()
 			h, ok := core.Table().Hosted(raftcore.MetadataGroup)
-			return ok && h.Board.Load() != nil && h.Board.Load().Role == raftcore.Leader
+			return ok && h.Status.Load() != nil && h.Status.Load().Role == raftcore.Leader
 		})
 
 		s := NewServices(ServicesConfig{Core: core, Cluster: "test", Counters: &dispatch.Counters{},

@@ -106,7 +106,7 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 		c, ctx, topic := newClusterForPartitionMove(t)
 		n := c.nodes[2]
 		joint := func() bool {
-			st := firstPartitionReplica(n).Board.Load()
+			st := firstPartitionReplica(n).Status.Load()
 			return st != nil && st.Joint
 		}
 		moving := func(to ...uint64) uint64 {

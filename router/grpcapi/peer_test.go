@@ -23,7 +23,7 @@ func startOneOfThreeNodes(t *testing.T) *testNode {
 	n := c.startNode(1, c.metadataMembers(3), nil)
 	testkit.Eventually(t, "the replica has opened", func() bool {
 		h, ok := n.core.Table().Hosted(1)
-		return ok && h.Board.Load() != nil
+		return ok && h.Status.Load() != nil
 	})
 	return n
 }

@@ -206,7 +206,7 @@ func (n *testNode) compactImmediately(ctx context.Context, topic uint64) {
 func (n *testNode) awaitCompactedUpTo(want raftcore.Offset) {
 	n.t.Helper()
 	testkit.Eventually(n.t, "the partition is compacted", func() bool {
-		return firstPartitionReplica(n).Board.Load().CleanEnd == want
+		return firstPartitionReplica(n).Status.Load().CleanEnd == want
 	})
 }
 

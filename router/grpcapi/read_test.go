@@ -213,7 +213,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		}
 
 		testkit.Eventually(t, "the first record is here", func() bool {
-			return ask().GetHighWatermark() == 1 && firstPartitionReplica(behind).Board.Load().HighWatermark == 1
+			return ask().GetHighWatermark() == 1 && firstPartitionReplica(behind).Status.Load().HighWatermark == 1
 		})
 		unfreeze := behind.interceptingCore.freezeStore(t)
 		waits := make(chan *actors.WaitReadableRequest, 100)
@@ -251,7 +251,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		}
 
 		testkit.Eventually(t, "the records are here", func() bool {
-			return firstPartitionReplica(behind).Board.Load().HighWatermark == 3
+			return firstPartitionReplica(behind).Status.Load().HighWatermark == 3
 		})
 		behind.interceptingCore.setInterceptFunc(nil)
 		unfreeze()

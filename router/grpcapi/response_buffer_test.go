@@ -58,7 +58,7 @@ func newNodeWithRecords(t *testing.T, views *atomic.Int64, records int64) (n *te
 
 	// Wait until all records are readable, which happens shortly after they are acknowledged. An
 	// earlier read would get responses of sizes that the tests do not expect.
-	g := firstPartitionReplica(n).Board.Load().Group
+	g := firstPartitionReplica(n).Status.Load().Group
 	testkit.Eventually(t, "all records are readable", func() bool {
 		v, err := n.kv.View()
 		must(t, err)

@@ -115,7 +115,7 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 		if rs := readAllAppendResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
 			t.Errorf("Append forwarded to another cluster = %v, want one NO_LEADER result", rs)
 		}
-		if high := firstPartitionReplica(foreign).Board.Load().HighWatermark; high != 0 {
+		if high := firstPartitionReplica(foreign).Status.Load().HighWatermark; high != 0 {
 			t.Errorf("the other cluster stored %d forwarded records, want 0", high)
 		}
 	})

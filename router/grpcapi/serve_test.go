@@ -157,11 +157,11 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 		n := newSingleNode(t)
 		h, _ := n.core.Table().Hosted(1)
 		testkit.Eventually(t, "the controller records the voters and that the group knows of the change", func() bool {
-			b := h.Board.Load()
+			b := h.Status.Load()
 			return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 		})
 
-		before := h.Board.Load().Last
+		before := h.Status.Load().Last
 		_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{
 			NodeId:      5,
 			StoreId:     "s",
@@ -172,7 +172,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 		})
 
 		wantReason(t, err, reason.InvalidArgument)
-		if after := h.Board.Load().Last; after != before {
+		if after := h.Status.Load().Last; after != before {
 			t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
 		}
 	})
@@ -219,7 +219,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		var leader *testNode
 		testkit.Eventually(t, "the metadata leader is known", func() bool {
 			for _, n := range c.nodes {
-				if h, _ := n.core.Table().Hosted(1); h.Board.Load().Leader == n.id {
+				if h, _ := n.core.Table().Hosted(1); h.Status.Load().Leader == n.id {
 					leader = n
 				}
 			}
@@ -237,7 +237,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		testkit.Eventually(t, "its own replicas know their leaders", func() bool {
 			for _, p := range topic.GetPartitions() {
 				h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
-				if !ok || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
+				if !ok || h.Status.Load() == nil || h.Status.Load().Leader == 0 {
 					return false
 				}
 			}

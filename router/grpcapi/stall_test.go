@@ -61,7 +61,7 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 		}()
 
 		testkit.Eventually(t, "another node leads", func() bool {
-			st := firstPartitionReplica(other).Board.Load()
+			st := firstPartitionReplica(other).Status.Load()
 			return st.Leader != 0 && st.Leader != leader.id
 		})
 		testkit.Eventually(t, "health names the disk", func() bool {
@@ -85,15 +85,15 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 		}
 
 		testkit.Eventually(t, "all replicas are alike again", func() bool {
-			a := firstPartitionReplica(leader).Board.Load()
-			b := firstPartitionReplica(other).Board.Load()
+			a := firstPartitionReplica(leader).Status.Load()
+			b := firstPartitionReplica(other).Status.Load()
 			return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 		})
 
 		if n := leader.actorCounters.StallHandovers.Load(); n == 0 {
 			t.Errorf("StallHandovers after the leader's disk stalled = 0, want at least 1; old leader: %+v; "+
 				"other replica: %+v",
-				firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
+				firstPartitionReplica(leader).Status.Load(), firstPartitionReplica(other).Status.Load())
 		}
 	})
 }

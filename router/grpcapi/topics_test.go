@@ -50,7 +50,7 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 
 		for _, node := range c.nodes {
 			testkit.Eventually(t, "the log start is where it should be", func() bool {
-				st := firstPartitionReplica(node).Board.Load()
+				st := firstPartitionReplica(node).Status.Load()
 				return st.LogStart == 15 && st.HighWatermark == 20 && st.Bytes == 5*size && st.FirstIndex > 15
 			})
 		}
@@ -115,7 +115,7 @@ func TestCreateTopicWithRetention(t *testing.T) {
 				n.appendValues(ctx, topic, 0, "v")
 				n.appendValues(ctx, topic, 0, "v")
 				testkit.Eventually(t, "retention has deleted the records", func() bool {
-					return firstPartitionReplica(n).Board.Load().LogStart == tc.wantLogStart
+					return firstPartitionReplica(n).Status.Load().LogStart == tc.wantLogStart
 				})
 			})
 		})

@@ -75,7 +75,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 			if !ok {
 				return false
 			}
-			st := h.Board.Load()
+			st := h.Status.Load()
 			return st != nil && st.Leader != 0 && st.AppliedTerm == st.Term
 		})
 

@@ -72,7 +72,7 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		testkit.Eventually(t, "the replica's status includes the record", func() bool {
 			topic, _ := n.core.Table().Meta.Topic(old)
 			h, ok := n.core.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))
-			return ok && h.Board.Load().Bytes > 0
+			return ok && h.Status.Load().Bytes > 0
 		})
 
 		byID := &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}}

@@ -72,11 +72,11 @@ func (h *metadataHandler) listBrokers() brokerList {
 // of the voters of the metadata Raft group.
 func (h *metadataHandler) reachesMetadataMajority() bool {
 	replica, ok := h.broker.Table().Hosted(raftcore.MetadataGroup)
-	if !ok || replica.Board.Load() == nil {
+	if !ok || replica.Status.Load() == nil {
 		return false
 	}
 
-	voters := replica.Board.Load().Voters
+	voters := replica.Status.Load().Voters
 	alive := 0
 	for _, n := range voters {
 		if h.broker.Alive(n) {

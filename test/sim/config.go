@@ -120,7 +120,7 @@ func randomConfig(rnd *rand.Rand) simConfig {
 type snapshotConfig struct {
 	// metadataLogRetention is the retention of the metadata log. It is so short that a lagging
 	// replica needs a snapshot.
-	metadataLogRetention actors.Keep
+	metadataLogRetention actors.LogRetention
 	chunkBytes           int // small, so that a snapshot has many chunks
 	// Chance per chunk of a broken stream, and of a flipped bit.
 	chunkLossPerMille, chunkCorruptPerMille uint64
@@ -136,7 +136,7 @@ func randomSnapshotConfig(seed uint64) snapshotConfig {
 	}
 
 	s := snapshotConfig{
-		metadataLogRetention:       actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
+		metadataLogRetention:       actors.LogRetention{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
 		chunkBytes:                 100 + rnd.IntN(900),
 		metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
 	}

@@ -301,7 +301,7 @@ func (rc *recoveredCluster) leader(g raftcore.GroupID) *recoveredNode {
 		if s == nil || s.Role != raftcore.Leader || s.AppliedTerm != s.Term {
 			continue
 		}
-		if h, _ := n.routerCore.Table().Hosted(g); h.Board.StoredBounds().Current {
+		if h, _ := n.routerCore.Table().Hosted(g); h.Status.StoredBounds().Current {
 			return n
 		}
 	}
@@ -500,7 +500,7 @@ func (n *recoveredNode) status(g raftcore.GroupID) *actors.Status {
 	if !ok {
 		return nil
 	}
-	return h.Board.Load()
+	return h.Status.Load()
 }
 
 // Schedule implements actor.Dispatcher.

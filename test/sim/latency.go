@@ -156,7 +156,7 @@ func (sc *latencyScenario) startReader(n *node, offset raftcore.Offset) (isRead 
 	}
 
 	replica, _ := n.routerCore.Table().Hosted(sc.group)
-	w := &recordWatcher{board: replica.Board, offset: offset, mustCheck: true}
+	w := &recordWatcher{board: replica.Status, offset: offset, mustCheck: true}
 	w.watch.Watcher = w
 	w.isRecordReadable()
 	return w.isRecordReadable
@@ -169,7 +169,7 @@ func (s *storedProposalResult) OnProposalResult(r actors.ProposeResult) { s.resu
 
 // recordWatcher checks for a record only when its watch has ended.
 type recordWatcher struct {
-	board                 *actors.Board
+	board                 *actors.PublishedStatus
 	watch                 actors.Watch
 	offset                raftcore.Offset
 	mustCheck, isReadable bool

@@ -46,7 +46,7 @@ func newMaintenanceScenario(seed uint64, logLine func(string)) *maintenanceScena
 
 	sim.config = randomConfig(sim.rnd)
 	sim.config.entryBytesMax = 0
-	sim.config.snapshots.metadataLogRetention = actors.Keep{Entries: maintenanceLogEntries, Bytes: 1 << 20}
+	sim.config.snapshots.metadataLogRetention = actors.LogRetention{Entries: maintenanceLogEntries, Bytes: 1 << 20}
 	sim.limits.lowDiskAppendBytesMax = commitProbeBytes - 1
 	sim.wrongClockFault.rnd = rnd
 

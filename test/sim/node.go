@@ -48,9 +48,9 @@ type node struct {
 	reader         diskReader
 	storedIdentity store.Node
 	lastStatus     map[raftcore.GroupID]*actors.Status // each replica's status at the last check
-	// statusSourceByRaftGroup holds, for each Raft group, the actors.Board on which the replica
-	// published lastStatus. A different Board means that the replica has restarted.
-	statusSourceByRaftGroup map[raftcore.GroupID]*actors.Board
+	// statusSourceByRaftGroup holds, for each Raft group, the actors.PublishedStatus on which the replica
+	// published lastStatus. A different PublishedStatus means that the replica has restarted.
+	statusSourceByRaftGroup map[raftcore.GroupID]*actors.PublishedStatus
 	lastCheckedMetadata     any              // metadata state as of the last check
 	lastACLState            *metadata.Access // users and ACLs as of the last check
 
@@ -118,7 +118,7 @@ func (n *node) status(g raftcore.GroupID) *actors.Status {
 	if !ok {
 		return nil
 	}
-	return h.Board.Load()
+	return h.Status.Load()
 }
 
 func (n *node) hasFailedReplica() bool {
@@ -208,7 +208,7 @@ func (n *node) start() {
 	n.lastStatus = map[raftcore.GroupID]*actors.Status{}
 	n.pendingRequests = map[any]bool{}
 	n.clock.peerClockCorrectSince = map[uint64]time.Duration{}
-	n.statusSourceByRaftGroup = map[raftcore.GroupID]*actors.Board{}
+	n.statusSourceByRaftGroup = map[raftcore.GroupID]*actors.PublishedStatus{}
 	n.durabilityChecker.replicasOnDiskAtStart = map[raftcore.GroupID]store.ReplicaSummary{}
 	n.healthySince = n.sim.eventLoop.now
 	n.durabilityChecker.checkDiskAtStart()
@@ -237,23 +237,23 @@ func (n *node) start() {
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
 	n.sim.logf("node %d starts, for the %d. time; as the previous build: %v", n.id, self.Start, n.runsOldBuild)
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
-		KV:             n.disk,
-		Sender:         invariantCheckingSender{n, n.incarnation},
-		Snapshots:      invariantCheckingSender{n, n.incarnation},
-		Clock:          &n.clock,
-		Space:          n.diskSpace,
-		Logger:         n.sim.rebalanceDriver.newLogger(n),
-		Dispatcher:     mailboxDispatcher{n, n.incarnation},
-		Partitions:     n.disk.dispatcher,
-		Disk:           diskDispatcher{n, n.incarnation},
-		Background:     n.disk.runInBackground,
-		OnFailure:      n.fatalErrorHandler(n.incarnation),
-		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
-		MetadataKeep:   n.sim.config.snapshots.metadataLogRetention,
-		Adjust:         n.applySimulationConfig,
-		ActorCounters:  &n.sim.actorMetrics,
-		CoreCounters:   &raftcore.Counters{},
-		RouterCounters: &dispatch.Counters{},
+		KV:                   n.disk,
+		Sender:               invariantCheckingSender{n, n.incarnation},
+		Snapshots:            invariantCheckingSender{n, n.incarnation},
+		Clock:                &n.clock,
+		Space:                n.diskSpace,
+		Logger:               n.sim.rebalanceDriver.newLogger(n),
+		Dispatcher:           mailboxDispatcher{n, n.incarnation},
+		Partitions:           n.disk.dispatcher,
+		Disk:                 diskDispatcher{n, n.incarnation},
+		Background:           n.disk.runInBackground,
+		OnFailure:            n.fatalErrorHandler(n.incarnation),
+		Controller:           n.sim.joinAndDrainDriver.controllerConfig(),
+		MetadataLogRetention: n.sim.config.snapshots.metadataLogRetention,
+		Adjust:               n.applySimulationConfig,
+		ActorCounters:        &n.sim.actorMetrics,
+		CoreCounters:         &raftcore.Counters{},
+		RouterCounters:       &dispatch.Counters{},
 	})
 
 	n.authorizer = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})

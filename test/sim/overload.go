@@ -74,7 +74,7 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 		SimulatedTime: sim.eventLoop.now,
 		FaultCounts:   sim.faultCounts[:],
 		RecoveryTime:  recoveryTime,
-		QuiesceCount:  sim.actorMetrics.QuietStarts.Load(),
+		QuiesceCount:  sim.actorMetrics.Quiescings.Load(),
 	}
 
 	if sim.violation != nil {

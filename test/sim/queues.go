@@ -247,9 +247,11 @@ func (c queueClusterAdapter) ElectStaleLeader(g raftcore.GroupID) {
 // queueNode implements queued.Node before a disaster recovery.
 type queueNode struct{ mirrorNode }
 
-func (n queueNode) Version() raftcore.Version              { return n.node.routerCore.Version() }
-func (n queueNode) Board(g raftcore.GroupID) *actors.Board { return boardOf(n.node.routerCore, g) }
-func (n queueNode) SteadyMillis() int64                    { return n.node.clock.SteadyMillis() }
+func (n queueNode) Version() raftcore.Version { return n.node.routerCore.Version() }
+func (n queueNode) PublishedStatus(g raftcore.GroupID) *actors.PublishedStatus {
+	return publishedStatusOf(n.node.routerCore, g)
+}
+func (n queueNode) SteadyMillis() int64 { return n.node.clock.SteadyMillis() }
 
 func (n queueNode) View() (store.View, error) {
 	return n.node.memStore.View()
@@ -262,18 +264,20 @@ func (n queueNode) RejectsAppend(g raftcore.GroupID) bool {
 // recoveredQueueNode implements queued.Node after a disaster recovery.
 type recoveredQueueNode struct{ recoveredMirrorNode }
 
-func (n recoveredQueueNode) Version() raftcore.Version              { return n.routerCore.Version() }
-func (n recoveredQueueNode) Board(g raftcore.GroupID) *actors.Board { return boardOf(n.routerCore, g) }
-func (recoveredQueueNode) RejectsAppend(raftcore.GroupID) bool      { return false }
+func (n recoveredQueueNode) Version() raftcore.Version { return n.routerCore.Version() }
+func (n recoveredQueueNode) PublishedStatus(g raftcore.GroupID) *actors.PublishedStatus {
+	return publishedStatusOf(n.routerCore, g)
+}
+func (recoveredQueueNode) RejectsAppend(raftcore.GroupID) bool { return false }
 
 func (n recoveredQueueNode) View() (store.View, error) {
 	return n.kv.View()
 }
 
-func boardOf(core *dispatch.Core, g raftcore.GroupID) *actors.Board {
+func publishedStatusOf(core *dispatch.Core, g raftcore.GroupID) *actors.PublishedStatus {
 	h, ok := core.Table().Hosted(g)
-	if !ok || h.Board.Load() == nil {
+	if !ok || h.Status.Load() == nil {
 		return nil
 	}
-	return h.Board
+	return h.Status
 }

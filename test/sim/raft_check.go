@@ -61,17 +61,17 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	t := n.routerCore.Table()
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
-		s := h.Board.Load()
+		s := h.Status.Load()
 		if last := n.lastStatus[g]; s != nil && s != last {
-			// Each running replica publishes its status through its own Board. A different Board
+			// Each running replica publishes its status through its own PublishedStatus. A different PublishedStatus
 			// means that the replica was restarted because its topic was undeleted. Ignore the
 			// status from before that restart.
-			if n.statusSourceByRaftGroup[g] != h.Board {
+			if n.statusSourceByRaftGroup[g] != h.Status {
 				last = nil
 			}
 
 			n.lastStatus[g] = s
-			n.statusSourceByRaftGroup[g] = h.Board
+			n.statusSourceByRaftGroup[g] = h.Status
 			rc.checkReplicaStatus(n, last, s)
 		}
 	}

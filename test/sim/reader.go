@@ -101,11 +101,11 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 // in its store. p is the result of a read from that store.
 func (r *readerClient) checkTail(n *node, g raftcore.GroupID, p readResult) {
 	h, ok := n.routerCore.Table().Hosted(g)
-	if !ok || h.Board.Tail() == nil {
+	if !ok || h.Status.Tail() == nil {
 		return
 	}
 
-	tail := h.Board.Tail()
+	tail := h.Status.Tail()
 	opts := new(partition.ReadOptions)
 	if !tail.CanRead(p.highWatermark-1, opts) || tail.CanRead(p.highWatermark, opts) ||
 		tail.CanRead(p.logStart-1, opts) {
@@ -264,7 +264,7 @@ func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64
 	// Defer the rest, because the leader publishes its CleanEnd (the offset up to which compaction
 	// is complete) only after this callback returns.
 	sim.eventLoop.scheduleAfter(0, func() {
-		leader := h.Board.Load()
+		leader := h.Status.Load()
 		if leader == nil || leader.Failure != "" {
 			return
 		}
@@ -436,7 +436,7 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 		}
 
 		h, _ := n.routerCore.Table().Hosted(g)
-		stored := h.Board.StoredBounds().HighWatermark
+		stored := h.Status.StoredBounds().HighWatermark
 		highest = max(highest, stored)
 		if stored < required && n.servesFollowerReads(g) {
 			c.sim.failf("a stale follower serves consumers",

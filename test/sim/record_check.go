@@ -77,7 +77,7 @@ func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.Prop
 		return
 	}
 
-	have, need := rc.countFsyncedVoters(l.group, res.EntryPosition, h.Board.Load().Voters)
+	have, need := rc.countFsyncedVoters(l.group, res.EntryPosition, h.Status.Load().Voters)
 	if have < need || res.FsyncedReplicas < need {
 		rc.sim.failf("acknowledged before it is durable on a majority",
 			"node %d, group %d, index %d: durable on %d nodes, reported %d, need %d",
@@ -95,11 +95,11 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 	rc.sim.addToTraceHash(n.id, uint64(from), uint64(len(p.recordValues)))
 	rc.checkValuesUnchanged(l, "a read", from, p.recordValues)
 	h, ok := n.routerCore.Table().Hosted(l.group)
-	if !ok || h.Board.Load() == nil {
+	if !ok || h.Status.Load() == nil {
 		return
 	}
 
-	if have, need := rc.countFsyncedVoters(l.group, p.lastEntryPosition, h.Board.Load().Voters); have < need {
+	if have, need := rc.countFsyncedVoters(l.group, p.lastEntryPosition, h.Status.Load().Voters); have < need {
 		rc.sim.failf("served before it is committed",
 			"node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
 			n.id, l.group, p.nextOffset-1, p.lastEntryPosition.Index, have, need)

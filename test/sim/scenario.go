@@ -71,7 +71,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 		RecoveryTime:     healTime,
 		PorcupineWindows: windows,
 		LogTruncations:   sim.raftChecker.logTruncationCount,
-		QuiesceCount:     sim.actorMetrics.QuietStarts.Load(),
+		QuiesceCount:     sim.actorMetrics.Quiescings.Load(),
 	}
 
 	if sim.violation != nil {

@@ -126,7 +126,7 @@ func (u *bucketUser) maintain() error {
 const metadataBacklogEntriesMax = 16
 
 func hasMetadataBacklog(core *dispatch.Core) bool {
-	board := boardOf(core, raftcore.MetadataGroup)
+	board := publishedStatusOf(core, raftcore.MetadataGroup)
 	return board == nil || board.Load().Last > board.Load().Applied+metadataBacklogEntriesMax
 }
 

@@ -246,7 +246,7 @@ func (s *PackAdmin) checkLostOnPeers(
 	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 
-	status := h.Board.Load()
+	status := h.Status.Load()
 	placement, _ := s.deps.Backend.Table().Meta.Group(h.Group) // a deleted topic has only its Raft members
 	established := slices.Clone(status.Voters)
 	for _, m := range placement.Current {

@@ -222,7 +222,7 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 		return nil
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if st == nil || st.Joint || len(st.Voters) == 0 {
 		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: "+
 			"the voters of the metadata Raft group are changing or not known yet; retry shortly")

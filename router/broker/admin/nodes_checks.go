@@ -109,8 +109,8 @@ func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftc
 
 // metadataStatus returns the status of the local metadata replica, which is empty until it opens.
 func metadataStatus(t *dispatch.Table) *actors.Status {
-	if h, ok := t.Hosted(raftcore.MetadataGroup); ok && h.Board.Load() != nil {
-		return h.Board.Load()
+	if h, ok := t.Hosted(raftcore.MetadataGroup); ok && h.Status.Load() != nil {
+		return h.Status.Load()
 	}
 	return new(actors.Status)
 }

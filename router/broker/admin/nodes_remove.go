@@ -32,7 +32,7 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, 
 	var err error
 	s.deps.CallTracker.PollUntil(ctx, func() bool {
 		err = CheckNodeRemoval(s.deps.Backend, c)
-		return !errors.Is(err, errQuorumUnconfirmed) || h.Board.Load().Role != raftcore.Leader
+		return !errors.Is(err, errQuorumUnconfirmed) || h.Status.Load().Role != raftcore.Leader
 	})
 	if err != nil {
 		return err
@@ -55,9 +55,9 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, 
 // awaitEarlierCommands waits until the metadata replica h has applied its whole log, and confirms
 // that h still leads. The log may hold a removal from an earlier leader or from a canceled call.
 func (s *NodeAdmin) awaitEarlierCommands(ctx context.Context, h *dispatch.Hosted) error {
-	before := h.Board.Load()
+	before := h.Status.Load()
 	applied := s.deps.CallTracker.PollUntil(ctx, func() bool {
-		st := h.Board.Load()
+		st := h.Status.Load()
 		return st.Applied >= before.Last || st.Role != raftcore.Leader
 	})
 	if !applied {

@@ -86,7 +86,7 @@ func (s *PlacementAdmin) transferLeaderWhenEligible(
 
 	s.deps.CallTracker.PollUntil(waitCtx, func() bool {
 		leader, err = s.transferLocalLeadership(ctx, h, to)
-		st := h.Board.Load()
+		st := h.Status.Load()
 		return !errors.Is(err, actors.ErrNoEligibleNewLeader) || st == nil || !slices.Contains(st.Voters, to)
 	})
 	return leader, err

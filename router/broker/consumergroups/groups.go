@@ -255,7 +255,7 @@ func ledReplica(table *dispatch.Table, g raftcore.GroupID) (*dispatch.Hosted, bo
 		return nil, false
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	return h, st != nil && st.Role == raftcore.Leader
 }
 

@@ -42,7 +42,7 @@ func (a *Admission) FailStuckProposals(now time.Time) {
 
 	a.backpressureQueue.rejectExpiredAppends(now)
 	for h, l := range a.proposalListsByReplica() {
-		if st := h.Board.Load(); st != nil && st.Failure != "" {
+		if st := h.Status.Load(); st != nil && st.Failure != "" {
 			a.failWithUnknownOutcome(l.admittedBefore(now), true)
 			continue
 		}

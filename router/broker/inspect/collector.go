@@ -151,12 +151,12 @@ func (s *Collector) LocalReplicaStatus(t *dispatch.Table, g raftcore.GroupID) *m
 		return nil
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if st == nil {
 		return nil
 	}
 
-	status := ReplicaStatusToAPI(st, h.Board.Waiting())
+	status := ReplicaStatusToAPI(st, h.Status.Waiting())
 	status.Tiering = tieringToAPI(t, g, st)
 	return status
 }
@@ -339,7 +339,7 @@ func (s *Collector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 		return Standing{}, false
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	if st == nil || st.Failure != "" {
 		return Standing{}, false
 	}

@@ -22,8 +22,8 @@ func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 // TransferReason returns why the leader of g has last changed, or ReasonUnknown after an ordinary election.
 func (s *StatusReporter) TransferReason(g raftcore.GroupID) leadership.Reason {
 	if h, ok := s.deps.Backend.Table().Hosted(g); ok {
-		if st := h.Board.Load(); st != nil {
-			return h.Board.TransferReason(st.Term)
+		if st := h.Status.Load(); st != nil {
+			return h.Status.TransferReason(st.Term)
 		}
 	}
 	return leadership.ReasonUnknown
@@ -33,7 +33,7 @@ func (s *StatusReporter) TransferReason(g raftcore.GroupID) leadership.Reason {
 // replica of g, or nil if there is none.
 func (s *StatusReporter) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
 	if h, ok := s.deps.Backend.Table().Hosted(g); ok {
-		if st := h.Board.Load(); st != nil {
+		if st := h.Status.Load(); st != nil {
 			return oldestTransactionToAPI(st)
 		}
 	}

@@ -87,7 +87,7 @@ func (s *Admin) propose(
 			"internal error: the metadata state machine returned %T for a queue", o.Value)
 	}
 
-	s.awaitPeers(ctx, h.Board.Load().Last)
+	s.awaitPeers(ctx, h.Status.Load().Last)
 	return g, !o.Unchanged, nil
 }
 

@@ -168,8 +168,8 @@ func (s *Admin) LocalReport() health.QueueReport {
 			Retention:      dispatch.RetentionPolicyOf(t),
 		}
 		h, isHosted := table.Hosted(raftcore.GroupID(t.GetPartitions()[state.GetPartition()].GetGroupId()))
-		if isHosted && h.Board.Load() != nil {
-			p.LogBytes = h.Board.Load().Bytes
+		if isHosted && h.Status.Load() != nil {
+			p.LogBytes = h.Status.Load().Bytes
 		}
 		partitions = append(partitions, p)
 	}

@@ -199,7 +199,7 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 		return f.watchFollower(table, q, &t, err)
 	}
 
-	if !h.Board.StoredBounds().Current {
+	if !h.Status.StoredBounds().Current {
 		// The write can end before the watch starts.
 		f.isAlmostReady = true
 		f.wakeBy(f.now.Add(recheckIntervalShort))
@@ -258,7 +258,7 @@ func (f *fetcher) watchFollower(table *dispatch.Table, q *localQueue, t *target,
 	}
 
 	if h, ok := table.Hosted(t.raftGroup); ok && f.Wait > 0 {
-		h.Board.WatchShareGroups(&q.partition(h).locks)
+		h.Status.WatchShareGroups(&q.partition(h).locks)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (r *report) isAtRest(t *target) bool {
 
 // addAppends brings the counts of a backlog at rest up to date without a request to the replica. It
 // reports whether that was possible.
-func (r *report) addAppends(board *actors.Board) bool {
+func (r *report) addAppends(board *actors.PublishedStatus) bool {
 	c, log := r.counts, board.StoredBounds()
 	if r.probed.offset != c.GetStartOffset() || c.GetWaiting() == 0 || c.GetTerm() != board.Load().Term ||
 		int64(log.LogStart) != c.GetLogStart() || time.Since(r.describedAt) > describeIntervalMax {
@@ -103,7 +103,7 @@ type LocalState struct {
 func (s *Service) LocalStates() (states []LocalState) {
 	for t, p := range s.ledPartitions {
 		r := p.loadReport()
-		isOfThisTerm := r.counts != nil && r.counts.GetTerm() == p.replica.Board.Load().Term
+		isOfThisTerm := r.counts != nil && r.counts.GetTerm() == p.replica.Status.Load().Term
 		if isOfThisTerm && r.subscription.ID == t.subscription.ID {
 			states = append(states, LocalState{t.group.GetName(), r.counts})
 		}
@@ -118,7 +118,7 @@ func (s *Service) ledPartitions(yield func(*target, *localPartition) bool) {
 		for _, topic := range topicsOf(table, group) {
 			for i, p := range topic.GetPartitions() {
 				h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
-				if !ok || h.Board.Load().Standing().Leads == 0 {
+				if !ok || h.Status.Load().Summarize().Leads == 0 {
 					continue
 				}
 
@@ -172,12 +172,12 @@ type monitor struct {
 }
 
 func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartition) {
-	applied := p.replica.Board.Load().Applied
+	applied := p.replica.Status.Load().Applied
 	last := p.loadReport()
 	if last.isDescribing || last.isAtRest(t) && last.applied == applied {
 		return
 	}
-	if last.isAtRest(t) && last.addAppends(p.replica.Board) {
+	if last.isAtRest(t) && last.addAppends(p.replica.Status) {
 		p.updateReport(func(r *report) { r.counts = last.counts })
 		return
 	}

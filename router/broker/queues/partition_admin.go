@@ -110,7 +110,7 @@ func (s *Service) describe(
 		DeadRanges:       int64(d.DeadRanges),
 		FirstDeadOffset:  int64(d.FirstDead),
 		AtRangeLimit:     d.UnfinishedRanges+d.DeadRanges >= share.RangesMax,
-		Term:             h.Board.Load().Term,
+		Term:             h.Status.Load().Term,
 	}
 
 	if d.Start < d.HighWatermark {

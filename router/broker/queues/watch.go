@@ -17,7 +17,7 @@ type localQueue struct {
 	peekers  peekers
 	nextNode atomic.Uint32 // rotates the node at which Receive starts
 
-	// mu also guards the fields of the localPartitions. Replicas take it, so no method of a Board
+	// mu also guards the fields of the localPartitions. Replicas take it, so no method of a PublishedStatus
 	// may be called while it is held.
 	mu         sync.Mutex
 	changed    chan struct{}
@@ -108,8 +108,8 @@ func (p *localPartition) watch(s share.Subscription) idlePeriod {
 	}
 	p.queue.mu.Unlock()
 
-	p.replica.Board.Watch(&p.records)
-	p.replica.Board.WatchShareGroups(&p.locks)
+	p.replica.Status.Watch(&p.records)
+	p.replica.Status.WatchShareGroups(&p.locks)
 	return current
 }
 
@@ -143,8 +143,8 @@ func (s *Service) removeUnused() {
 	s.mu.Unlock()
 
 	for _, p := range unused {
-		p.replica.Board.Unwatch(&p.records)
-		p.replica.Board.UnwatchShareGroups(&p.locks)
+		p.replica.Status.Unwatch(&p.records)
+		p.replica.Status.UnwatchShareGroups(&p.locks)
 		p.ReplicaChanged(true)
 	}
 }

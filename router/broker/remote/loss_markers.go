@@ -52,7 +52,7 @@ func (m *Monitor) checkLossMarker(marker string) error {
 	if err := m.probe(h, offsets.From, int(section)); err != nil || m.isLost(name) {
 		return err
 	}
-	if s := h.Board.Load(); s == nil || s.Leader != m.storage.Node || s.Tiering.End < offsets.To {
+	if s := h.Status.Load(); s == nil || s.Leader != m.storage.Node || s.Tiering.End < offsets.To {
 		return nil
 	}
 	return m.storage.Bucket.Delete(marker)

@@ -37,7 +37,7 @@ func (m *Monitor) lostObjects() []lostObject {
 
 	maps.DeleteFunc(m.lostByName, func(_ string, o lostObject) bool {
 		h, ok := m.deps.Backend.Table().Hosted(raftcore.GroupID(o.GetGroupId()))
-		return !ok || h.Board.Load() != nil && int64(h.Board.Load().LogStart) >= o.GetEndOffset()
+		return !ok || h.Status.Load() != nil && int64(h.Status.Load().LogStart) >= o.GetEndOffset()
 	})
 	return slices.SortedFunc(maps.Values(m.lostByName),
 		func(a, b lostObject) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -162,12 +162,12 @@ func (m *Monitor) probeObjects() error {
 
 	groups := slices.DeleteFunc(slices.Clone(table.Groups()), func(g raftcore.GroupID) bool {
 		h, _ := table.Hosted(g)
-		s := h.Board.Load()
+		s := h.Status.Load()
 		return s == nil || s.Leader != m.storage.Node || s.Tiering.End <= s.LogStart
 	})
 	for _, i := range rand.Perm(len(groups))[:min(len(groups), probedObjectsMax)] {
 		h, _ := table.Hosted(groups[i])
-		s := h.Board.Load()
+		s := h.Status.Load()
 		random := s.LogStart + rand.N(max(1, s.Tiering.End-s.LogStart))
 		if err := errors.Join(m.probe(h, s.LogStart, 0), m.probe(h, random, 0)); err != nil {
 			return err

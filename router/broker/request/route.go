@@ -77,7 +77,7 @@ func (s *RouteFinder) FindLeader(t *dispatch.Table, g raftcore.GroupID, o Origin
 			reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 
-	st := h.Board.Load()
+	st := h.Status.Load()
 	switch {
 	case st == nil:
 		return Route{}, reason.Errorf(reason.NoLeader, "the replica of Raft group %d is still starting", g)
@@ -124,7 +124,7 @@ func (s *RouteFinder) RouteToOtherReplica(
 // replica knows it, and the placement in the metadata otherwise.
 func ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 	if h, ok := t.Hosted(g); ok {
-		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 {
+		if st := h.Status.Load(); st != nil && len(st.Voters) > 0 {
 			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)
 		}
 	}

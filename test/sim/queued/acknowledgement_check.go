@@ -30,7 +30,7 @@ func (a *acknowledgement) recordArrival() {
 
 // currentTerm returns the highest possible term if the node has just removed the replica.
 func (a *acknowledgement) currentTerm() uint64 {
-	if board := a.node.Board(a.group); board != nil {
+	if board := a.node.PublishedStatus(a.group); board != nil {
 		return board.Load().Term
 	}
 	return math.MaxUint64

@@ -42,8 +42,8 @@ type Node interface {
 	// Metadata returns the node's own metadata, which may be stale.
 	Metadata() *metadata.State
 	Version() raftcore.Version
-	// Board returns the published state of the replica of g, or nil.
-	Board(g raftcore.GroupID) *actors.Board
+	// PublishedStatus returns the published state of the replica of g, or nil.
+	PublishedStatus(g raftcore.GroupID) *actors.PublishedStatus
 	SteadyMillis() int64
 	// RejectsAppend reports whether the disks are too full for an append to g.
 	RejectsAppend(g raftcore.GroupID) bool

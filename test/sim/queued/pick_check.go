@@ -60,7 +60,7 @@ func (c *pickCheck) run(request *share.Reserve, res *share.Reservation) {
 }
 
 func (r replica) readableEnd() raftcore.Offset {
-	switch board := r.node.Board(r.group); {
+	switch board := r.node.PublishedStatus(r.group); {
 	case board == nil:
 		return 0
 	case r.subscription.Settings.ReadCommitted:

@@ -11,7 +11,7 @@ import (
 // Reservation.IdleMillis, unless one of its watches is notified.
 type waiter struct {
 	replica
-	board           *actors.Board
+	status          *actors.PublishedStatus
 	records, locks  actors.Watch
 	isNotified      bool
 	firstRangesMax  int
@@ -30,12 +30,12 @@ func (w *Workload) checkWakeupsLoop() {
 func (r replica) startWaiter() {
 	// A jump of the clock can end a delay early. At the limit of locks, an accept makes room for
 	// another lock immediately, but notifies only after its commit.
-	board := r.node.Board(r.group)
+	board := r.node.PublishedStatus(r.group)
 	if board == nil || r.ClockErrorMillis() > 0 || r.subscription.Settings.LocksMax < int64(len(r.records)) {
 		return
 	}
 
-	w := &waiter{replica: r, board: board, firstRangesMax: r.currentRangesMax()}
+	w := &waiter{replica: r, status: board, firstRangesMax: r.currentRangesMax()}
 	w.records.Watcher = w
 	w.locks.Watcher = w
 	board.Watch(&w.records)
@@ -61,7 +61,7 @@ func (w *waiter) probe() {
 		w.CountEvent(IdlePeriodChecked)
 
 		// At the limit of ranges, a deletion of records makes room before the end of its write notifies.
-		if res.HasAvailable && w.board.StoredBounds().Current {
+		if res.HasAvailable && w.status.StoredBounds().Current {
 			w.failf("a waiting fetch is not woken", "it would wait for another %d ms", w.idleUntilMillis-w.NowMillis())
 		}
 		w.afterUpTo(100*time.Millisecond, w.probe)

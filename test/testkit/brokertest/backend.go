@@ -105,10 +105,10 @@ func (b *Backend) propose(g raftcore.GroupID, payload []byte) actors.ProposeResu
 }
 
 func newLeader(g raftcore.GroupID) *dispatch.Hosted {
-	h := &dispatch.Hosted{Group: g, Replica: 1, Board: new(actors.Board)}
-	h.Board.Fail(g, 1, thisNode, "") // publishes a status, which has no failure because the reason is empty
+	h := &dispatch.Hosted{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
+	h.Status.Fail(g, 1, thisNode, "") // publishes a status, which has no failure because the reason is empty
 
-	status := h.Board.Load()
+	status := h.Status.Load()
 	status.Leader, status.Term, status.AppliedTerm = thisNode, term, term
 	status.Voters = []raftcore.NodeID{thisNode}
 	return h

@@ -64,10 +64,10 @@ func (c *MetadataLookup) BrokerForNode(n *metav1.Node) (b kmsg.MetadataResponseB
 // MetadataLeader returns the node ID of the metadata leader, or 0 if this node knows of none.
 func (c *MetadataLookup) MetadataLeader() uint64 {
 	h, ok := c.broker.Table().Hosted(raftcore.MetadataGroup)
-	if !ok || h.Board.Load() == nil {
+	if !ok || h.Status.Load() == nil {
 		return 0
 	}
-	return uint64(h.Board.Load().Leader)
+	return uint64(h.Status.Load().Leader)
 }
 
 // TopicUUID converts an internal topic ID to a Kafka topic ID, which is a version 8 UUID (RFC
