@@ -49,20 +49,20 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 	}
 
 	maps.DeleteFunc(p.progress, func(g raftcore.GroupID, _ replicaCatchUp) bool {
-		_, isHosted := t.Hosted(g)
+		_, isHosted := t.Replica(g)
 		return !isHosted
 	})
 
 	p.lastTableWithoutLearners = t
 	for _, g := range t.Groups() {
-		if h, _ := t.Hosted(g); p.advance(h, h.Status.Load()) < voterStage {
+		if h, _ := t.Replica(g); p.advance(h, h.Status.Load()) < voterStage {
 			p.lastTableWithoutLearners = nil
 		}
 	}
 }
 
 // advance reports each stage that a replica has reached since the previous call, and returns the latest.
-func (p *learnerCatchUpTracker) advance(h *dispatch.Hosted, st *actors.Status) int {
+func (p *learnerCatchUpTracker) advance(h *dispatch.ReplicaHandle, st *actors.Status) int {
 	last := p.progress[h.Group]
 	if last.replica != h.Replica {
 		last = replicaCatchUp{replica: h.Replica}
@@ -139,7 +139,7 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 		return ok && !g.Coordinates()
 	}
 	c.VotersAroundMove = func(g raftcore.GroupID) (outgoing, desired []raftcore.NodeID) {
-		if replica, ok := t.Hosted(g); ok {
+		if replica, ok := t.Replica(g); ok {
 			outgoing = outgoingVoters(t.Meta, replica.Status.Load())
 		}
 		target, _ := t.Meta.Target(g)
@@ -181,7 +181,7 @@ func outgoingVoters(meta *metadata.State, st *actors.Status) (nodes []raftcore.N
 func assignedRaftGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
 	groups := slices.Clone(t.Groups())
 	for _, g := range t.Meta.GroupsOnNode(self) {
-		if _, started := t.Hosted(g.ID); !started && g.Kind != metadata.KindDeletedPartition {
+		if _, started := t.Replica(g.ID); !started && g.Kind != metadata.KindDeletedPartition {
 			groups = append(groups, g.ID)
 		}
 	}

@@ -14,12 +14,12 @@ func TestReturningReplicaReportsCatchUpStages(t *testing.T) {
 	tracker := newLearnerCatchUpTracker(func(stage string, _ raftcore.GroupID) { got = append(got, stage) })
 	voter := &actors.Status{Node: 4, Voters: []raftcore.NodeID{4}}
 
-	tracker.advance(&dispatch.Hosted{Group: 18, Replica: 1}, voter)
+	tracker.advance(&dispatch.ReplicaHandle{Group: 18, Replica: 1}, voter)
 	if len(got) > 0 {
 		t.Fatalf("stages of an initial voter = %q, want none", got)
 	}
 
-	returned := &dispatch.Hosted{Group: 18, Replica: 5, Joined: true}
+	returned := &dispatch.ReplicaHandle{Group: 18, Replica: 5, Joined: true}
 	for _, status := range []*actors.Status{nil, {Node: 4, Learners: []raftcore.NodeID{4}}, voter, voter} {
 		tracker.advance(returned, status)
 	}
@@ -31,9 +31,9 @@ func TestReturningReplicaReportsCatchUpStages(t *testing.T) {
 func TestCatchUpTrackerDropsDeletedReplicas(t *testing.T) {
 	tracker := newLearnerCatchUpTracker(func(string, raftcore.GroupID) {})
 	learner := &actors.Status{Node: 4, Learners: []raftcore.NodeID{4}}
-	kept := &dispatch.Hosted{Group: 18, Replica: 1, Status: new(actors.PublishedStatus)}
+	kept := &dispatch.ReplicaHandle{Group: 18, Replica: 1, Status: new(actors.PublishedStatus)}
 	tracker.advance(kept, learner)
-	tracker.advance(&dispatch.Hosted{Group: 19, Replica: 1}, learner)
+	tracker.advance(&dispatch.ReplicaHandle{Group: 19, Replica: 1}, learner)
 
 	tracker.reportStageChanges(dispatch.NewTable(nil, kept))
 	if len(tracker.progress) != 1 || tracker.progress[18].stage != 1 {

@@ -150,7 +150,7 @@ func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
 	// membership change, which is later than the status shows it. Wait for a later write.
 	l.appendKeyValues("afterChange=1")
 	testkit.Eventually(t, "the new replica has stored the record", func() bool {
-		h, ok := c.Nodes[added].core.Table().Hosted(l.group)
+		h, ok := c.Nodes[added].core.Table().Replica(l.group)
 		return ok && h.Status.StoredBounds().HighWatermark == raftcore.Offset(l.endOffset)
 	})
 	l.moveLeaderTo(added)

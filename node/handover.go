@@ -136,7 +136,7 @@ func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
 
 	for _, g := range t.Groups() {
-		h, _ := t.Hosted(g)
+		h, _ := t.Replica(g)
 		s := h.Status.Load()
 		if s != nil && s.Failure == "" && s.Role == raftcore.Leader && slices.ContainsFunc(s.Voters, stays) {
 			led = append(led, g)

@@ -70,7 +70,7 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 	testkit.Eventually(l.t, "every node has applied the metadata voters and the coordinator groups", func() bool {
 		told := false
 		for _, n := range l.Nodes {
-			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
+			h, ok := n.core.Table().Replica(raftcore.MetadataGroup)
 			if !ok || h.Status.Load() == nil || h.Status.Load().FollowedTarget == 0 ||
 				n.core.Table().Meta.Coordinators() == nil {
 				return false
@@ -129,7 +129,7 @@ func (l *inProcessCluster) assertAppendedRecordsStored() {
 // replicaStatus returns the latest status of the replica of Raft group g on a node.
 func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
 	l.t.Helper()
-	h, ok := l.Nodes[id].core.Table().Hosted(g)
+	h, ok := l.Nodes[id].core.Table().Replica(g)
 	if !ok {
 		l.t.Fatalf("node %d has no replica of group %d", id, g)
 	}

@@ -119,7 +119,7 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 		victim := l.Nodes[s.follower]
 		group := l.partitionRaftGroup
 		shown := func(g raftcore.GroupID) *actors.Status {
-			if h, ok := victim.core.Table().Hosted(g); ok && h.Status.Load() != nil {
+			if h, ok := victim.core.Table().Replica(g); ok && h.Status.Load() != nil {
 				return h.Status.Load()
 			}
 			// The failed replica is gone, and its replacement has not started yet.
@@ -161,9 +161,9 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 // node. The heartbeat's commit index is beyond the end of the victim's log.
 func (s *hostileClient) sendTooHighCommitIndex(victim *Node) {
 	s.t.Helper()
-	h, _ := victim.core.Table().Hosted(s.partitionRaftGroup)
+	h, _ := victim.core.Table().Replica(s.partitionRaftGroup)
 	b := h.Status.Load()
-	lead, _ := s.Nodes[s.leader].core.Table().Hosted(s.partitionRaftGroup)
+	lead, _ := s.Nodes[s.leader].core.Table().Replica(s.partitionRaftGroup)
 	f := &raftv1.Frame{
 		Heartbeats: []*raftv1.GroupHeartbeat{{
 			GroupId:     uint64(s.partitionRaftGroup),

@@ -95,7 +95,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	}
 
 	for _, g := range s.routingTable.Groups() {
-		h, _ := s.routingTable.Hosted(g)
+		h, _ := s.routingTable.Replica(g)
 		s.replicas = append(s.replicas, scrapedReplica{g, h.Status.Load(), h.Status.Waiting()})
 		s.addReplicaToTotals(&s.replicas[len(s.replicas)-1])
 	}

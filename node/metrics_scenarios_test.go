@@ -535,7 +535,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 func (m *metricsFixture) closeWithStalledDisk() {
 	g := m.createTopic("last", 1, client.Retention{})
 	m.moveLeader("last", 1)
-	h, _ := m.Nodes[1].core.Table().Hosted(g)
+	h, _ := m.Nodes[1].core.Table().Replica(g)
 	releases := []func(){
 		m.faultInjectingStores[1].blockCommits(),
 		m.faultInjectingStores[2].blockCommits(),

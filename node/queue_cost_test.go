@@ -50,7 +50,7 @@ func TestQueueWorkersLeavePartitionsQuiesced(t *testing.T) {
 		for start := time.Now(); time.Since(start) < 70*time.Second; testkit.AdvanceClock(t, 250*time.Millisecond) {
 			for id, n := range cluster.Nodes {
 				for _, p := range topic.GetPartitions() {
-					replica, ok := n.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
+					replica, ok := n.core.Table().Replica(raftcore.GroupID(p.GetGroupId()))
 					if !ok || !replica.Status.Load().Quiet {
 						t.Fatalf("partition %d on node %d is awake after %v", p.GetPartition(), id, time.Since(start))
 					}

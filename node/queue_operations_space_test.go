@@ -41,7 +41,7 @@ func newFullDiskQueue(t *testing.T) *fullDiskQueue {
 	group := raftcore.GroupID(q.partition().GetGroupId())
 	for _, n := range q.cluster.Nodes {
 		testkit.Eventually(t, "the replica has the jobs", func() bool {
-			h, ok := n.core.Table().Hosted(group)
+			h, ok := n.core.Table().Replica(group)
 			return ok && h.Status.StoredBounds().HighWatermark == fullDiskJobs
 		})
 	}

@@ -81,7 +81,7 @@ func (r *registration) metadataNotReadyReason() error {
 	}
 
 	t := r.core.Table()
-	h, ok := t.Hosted(raftcore.MetadataGroup)
+	h, ok := t.Replica(raftcore.MetadataGroup)
 	if !ok {
 		return errors.New("this node's replica of the metadata Raft group has not started")
 	}
@@ -101,7 +101,7 @@ func (r *registration) metadataNotReadyReason() error {
 	}
 
 	for _, g := range t.Groups() {
-		if h, _ := t.Hosted(g); h.Status.Load() == nil {
+		if h, _ := t.Replica(g); h.Status.Load() == nil {
 			return errors.New("replicas are still starting")
 		}
 	}
@@ -195,7 +195,7 @@ func (r *registration) allCoordinatorsHaveLeaders() bool {
 			continue
 		}
 
-		if h, ok := table.Hosted(g.ID); !ok || h.Status.Load() == nil || h.Status.Load().AppliedTerm < leader.Term {
+		if h, ok := table.Replica(g.ID); !ok || h.Status.Load() == nil || h.Status.Load().AppliedTerm < leader.Term {
 			return false
 		}
 	}

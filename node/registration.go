@@ -120,7 +120,7 @@ func (r *registration) hasMetadataLeader() bool {
 // metadataLeaderContact reports whether this node receives messages from a metadata leader, and
 // whether it can also send messages to that leader.
 func (r *registration) metadataLeaderContact() (live, connected bool) {
-	h, ok := r.core.Table().Hosted(raftcore.MetadataGroup)
+	h, ok := r.core.Table().Replica(raftcore.MetadataGroup)
 	if !ok {
 		return false, false
 	}

@@ -60,7 +60,7 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 			return len(s.replicas) > 1 && s.leaderlessReplicaCount == 0
 		})
 
-		metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
+		metadata, _ := n.core.Table().Replica(raftcore.MetadataGroup)
 		if st := metadata.Status.Load(); slices.Contains(st.VoterIDs, st.Replica) {
 			t.Fatal("node 2 is a voter of the metadata group, want a learner")
 		}

@@ -23,7 +23,7 @@ func (h *sharedNodeState) placementView() *rollout.PlacementView {
 		ReplaceAfter: h.cfg.ReplaceAfter,
 	}
 
-	if replica, ok := t.Hosted(raftcore.MetadataGroup); ok {
+	if replica, ok := t.Replica(raftcore.MetadataGroup); ok {
 		if st := replica.Status.Load(); st != nil {
 			v.MetadataVoters = st.Voters
 			v.IsMetadataJoint = st.Joint

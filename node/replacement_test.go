@@ -372,7 +372,7 @@ func TestReplacementAfterRemovalWaits(t *testing.T) {
 			table := f.Nodes[2].core.Table()
 			return !slices.ContainsFunc(table.Groups(), func(g raftcore.GroupID) bool {
 				_, _, isPartition := table.Meta.Partition(g)
-				replica, _ := table.Hosted(g)
+				replica, _ := table.Replica(g)
 				st := replica.Status.Load()
 				return !isPartition && (st == nil || st.Joint || len(st.Voters) != 2)
 			})

@@ -128,7 +128,7 @@ func (a *proxiedCluster) stopNode(id raftcore.NodeID) {
 
 func (a *proxiedCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) *actors.Status {
 	if n := a.Nodes[id]; n != nil {
-		if h, ok := n.core.Table().Hosted(g); ok && h.Status.Load() != nil {
+		if h, ok := n.core.Table().Replica(g); ok && h.Status.Load() != nil {
 			return h.Status.Load()
 		}
 	}
@@ -181,7 +181,7 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	g = a.raftGroupOf(topic)
 	a.appendRecords(topic, 0, 20, recordBytes)
 	testkit.Eventually(a.t, "node 3 has the first records", func() bool {
-		h, ok := a.Nodes[3].core.Table().Hosted(g)
+		h, ok := a.Nodes[3].core.Table().Replica(g)
 		return ok && h.Status.StoredBounds().HighWatermark == 20 && a.replicaStatus(3, g).HighWatermark == 20
 	})
 

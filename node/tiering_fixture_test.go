@@ -153,7 +153,7 @@ func (c *tieredCluster) await(what string, cond func() bool) {
 func (c *tieredCluster) remoteEnds() (ends []int) {
 	group := c.group()
 	for _, n := range c.cluster.Nodes {
-		if h, ok := n.core.Table().Hosted(group); ok && h.Status.Load() != nil {
+		if h, ok := n.core.Table().Replica(group); ok && h.Status.Load() != nil {
 			ends = append(ends, int(h.Status.Load().Tiering.End))
 		}
 	}

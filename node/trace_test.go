@@ -66,7 +66,7 @@ func (c *tracedCluster) createTopic(topic string) *multiraftv1.PartitionInfo {
 
 	for _, n := range c.nodes {
 		testkit.Eventually(c.t, "all nodes know the leader", func() bool {
-			h, ok := n.core.Table().Hosted(g)
+			h, ok := n.core.Table().Replica(g)
 			return ok && h.Status.Load() != nil && h.Status.Load().Leader != 0
 		})
 	}

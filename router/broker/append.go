@@ -216,7 +216,7 @@ func (s *Appender) AppendOnce(
 	}
 
 	return request.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
 			a := &InFlightAppend{
 				Proposal: flow.Proposal{ResultReceiver: result, Replica: h},
@@ -252,7 +252,7 @@ func millisSinceFirstSent(item *multiraftv1.AppendItem) int64 {
 // receiptFromResult converts the result of a committed append into an acknowledgement. It returns
 // an error if the partition's state machine rejected the batch. res.Err must be nil.
 func receiptFromResult(
-	h *dispatch.Hosted, partitionNumber uint32, res actors.ProposeResult,
+	h *dispatch.ReplicaHandle, partitionNumber uint32, res actors.ProposeResult,
 ) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {

@@ -90,7 +90,7 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (request.Route, error
 
 // Admit validates an item and reserves in-flight capacity for it on the local replica h. The caller
 // must set a.ResultReceiver beforehand, and pass the append to SendToReplicas afterward.
-func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
+func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.ReplicaHandle, it *multiraftv1.AppendItem) error {
 	a.Replica = h
 	a.Msg.AdmittedAtNanos = p.requestArrivedAtNanos
 	err := p.appender.prepareAppend(p.ctx, a, it, p.backpressure, p)

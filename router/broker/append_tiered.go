@@ -13,7 +13,7 @@ const pausedCopyBytesMin = 2 << 20
 
 // checkRoomForCopy pauses a restore or a mirror into a tiered topic before it fills the disk. It would
 // otherwise block the appends to all topics until its records have been uploaded and verified.
-func (s *Appender) checkRoomForCopy(h *dispatch.Hosted, item *multiraftv1.AppendItem) error {
+func (s *Appender) checkRoomForCopy(h *dispatch.ReplicaHandle, item *multiraftv1.AppendItem) error {
 	if !item.GetKeepTimestamps() && !item.GetKeepOffsets() {
 		return nil
 	}

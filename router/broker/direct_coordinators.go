@@ -40,7 +40,7 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
-		h, ok := t.Hosted(raftcore.GroupID(p.GetGroupId()))
+		h, ok := t.Replica(raftcore.GroupID(p.GetGroupId()))
 		if !ok || h.Status.Load() == nil || h.Status.Load().Leader != d.deps.Backend.Node() {
 			continue
 		}

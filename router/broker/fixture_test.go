@@ -48,13 +48,13 @@ type fakeBackend struct {
 	others    chan any
 }
 
-func (*fakeBackend) Node() raftcore.NodeID            { return 1 }
-func (*fakeBackend) Version() raftcore.Version        { return raftcore.LatestSupportedVersion }
-func (*fakeBackend) Liveness() *dispatch.Liveness     { return nil }
-func (*fakeBackend) LogPace() int64                   { return 0 }
-func (b *fakeBackend) Table() *dispatch.Table         { return b.table }
-func (b *fakeBackend) View() (store.View, error)      { return b.kv.View() }
-func (b *fakeBackend) RoomFor(*dispatch.Hosted) error { return b.diskErr }
+func (*fakeBackend) Node() raftcore.NodeID                   { return 1 }
+func (*fakeBackend) Version() raftcore.Version               { return raftcore.LatestSupportedVersion }
+func (*fakeBackend) Liveness() *dispatch.Liveness            { return nil }
+func (*fakeBackend) LogPace() int64                          { return 0 }
+func (b *fakeBackend) Table() *dispatch.Table                { return b.table }
+func (b *fakeBackend) View() (store.View, error)             { return b.kv.View() }
+func (b *fakeBackend) RoomFor(*dispatch.ReplicaHandle) error { return b.diskErr }
 
 func (b *fakeBackend) Dispatch(items ...dispatch.Routed) {
 	logStart, highWatermark := b.machine.Bounds()
@@ -115,7 +115,7 @@ type fixture struct {
 	topicID uint64
 	log     *store.Log
 
-	replica, metadataReplica *dispatch.Hosted
+	replica, metadataReplica *dispatch.ReplicaHandle
 }
 
 // withFixture runs test on the fake clock. It fills in the dependencies and size limits of cfg.
@@ -196,8 +196,8 @@ func (f *fixture) createTopic() {
 
 // newLeaderReplica returns a replica whose status a test may change in place, as long as the
 // broker's goroutines are blocked.
-func newLeaderReplica(g raftcore.GroupID) *dispatch.Hosted {
-	h := &dispatch.Hosted{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
+func newLeaderReplica(g raftcore.GroupID) *dispatch.ReplicaHandle {
+	h := &dispatch.ReplicaHandle{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
 	h.Status.Fail(g, 1, 1, "") // publishes a status, which has no failure because the reason is empty
 
 	st := h.Status.Load()

@@ -65,7 +65,7 @@ func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool)
 	backend := s.direct.deps.Backend
 	g := raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
-	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
+	if h, hosted := backend.Table().Replica(g); leader == 0 && orLastKnown && hosted {
 		if st := h.Status.Load(); st != nil {
 			leader = st.LastLeader
 		}
@@ -103,7 +103,7 @@ func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
 	table := d.Table()
 	t, _ := table.Meta.TopicByName(topic)
 	g, err := request.RaftGroupOf(table, t.GetTopicId(), uint32(partitionNumber))
-	h, isHosted := table.Hosted(g)
+	h, isHosted := table.Replica(g)
 	if t == nil || err != nil || !isHosted {
 		return nil
 	}

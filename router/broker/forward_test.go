@@ -148,7 +148,7 @@ func TestRouteReportsPartialEffect(t *testing.T) {
 		run := func(isHousekeeping bool) (*struct{}, error) {
 			return request.RunAtLeader(t.Context(), d.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,
 				nil,
-				func(ctx context.Context, h *dispatch.Hosted) (*struct{}, error) {
+				func(ctx context.Context, h *dispatch.ReplicaHandle) (*struct{}, error) {
 					if isHousekeeping {
 						ctx = request.AsHousekeeping(ctx)
 					}

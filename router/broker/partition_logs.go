@@ -12,24 +12,26 @@ import (
 // partitionLogs implements [admin.PartitionLogs] and [mirrors.PartitionLogs] with the fetch path.
 type partitionLogs struct{ reader *Reader }
 
-func (p partitionLogs) AwaitLinearizable(ctx context.Context, h *dispatch.Hosted) error {
+func (p partitionLogs) AwaitLinearizable(ctx context.Context, h *dispatch.ReplicaHandle) error {
 	leader := &Led{reader: p.reader, replica: h}
 	_, err := leader.newLinearizableCursor(ctx)
 	return err
 }
 
-func (p partitionLogs) WithStoreView(h *dispatch.Hosted, f func(store.View, []byte, uint64) error) error {
+func (p partitionLogs) WithStoreView(h *dispatch.ReplicaHandle, f func(store.View, []byte, uint64) error) error {
 	r := &readCursor{reader: p.reader, replica: h}
 	return r.withStoreView(f)
 }
 
-func (p partitionLogs) ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command partition.Command) error {
+func (p partitionLogs) ProposeAndAwaitStored(
+	ctx context.Context, h *dispatch.ReplicaHandle, command partition.Command,
+) error {
 	leader := &Led{reader: p.reader, replica: h}
 	_, err := leader.proposeAndAwaitStored(ctx, &readCursor{reader: p.reader, ctx: ctx, replica: h}, command)
 	return err
 }
 
-func (p partitionLogs) DeleteRecords(ctx context.Context, h *dispatch.Hosted, before raftcore.Offset) error {
+func (p partitionLogs) DeleteRecords(ctx context.Context, h *dispatch.ReplicaHandle, before raftcore.Offset) error {
 	leader := &Led{reader: p.reader, replica: h}
 	_, err := leader.deleteRecords(ctx, before)
 	return err

@@ -13,8 +13,8 @@ import (
 // concurrent use.
 type PartitionWatch struct {
 	watch   actors.Watch
-	replica *dispatch.Hosted // nil if the watch is not in use
-	session *SessionActivity // the fetch session that was last passed to FetchedInSession
+	replica *dispatch.ReplicaHandle // nil if the watch is not in use
+	session *SessionActivity        // the fetch session that was last passed to FetchedInSession
 }
 
 // WatchedReplica is the state of a partition's local replica at the time of a WatchPartition call.
@@ -32,7 +32,7 @@ type WatchedReplica struct {
 func (d *Direct) WatchPartition(
 	w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32,
 ) WatchedReplica {
-	h, hosted := d.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
+	h, hosted := d.Table().Replica(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
 	if h != w.replica {
 		w.Stop()
 		w.replica = h

@@ -47,7 +47,7 @@ type queueLogs struct {
 }
 
 func (l queueLogs) Read(
-	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
+	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, bytesMax int, committedOnly bool,
 ) (partition.Chunk, func(), error) {
 	leader := &Led{reader: l.reader, replica: h, Uncommitted: !committedOnly}
 	records, err := leader.readForQueue(ctx, from, bytesMax, raftcore.OrdinaryEntryBytesMax)
@@ -94,7 +94,7 @@ func (l queueLogs) Inflate(ctx context.Context, batch []byte) ([]byte, error) {
 	return l.reader.codecs.decompress(ctx, batch, recordbatch.InflateUpTo, recordbatch.LargeBatchBytesMax)
 }
 
-func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error) {
+func (l queueLogs) AppendTime(h *dispatch.ReplicaHandle, from raftcore.Offset) (millis int64, err error) {
 	r := &readCursor{reader: l.reader, replica: h}
 	err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 		millis, _, err = partition.AppendTimeAtOffset(v, prefix, src, from)

@@ -63,7 +63,7 @@ func TestNearestReplicaNode(t *testing.T) {
 func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, request.Config{}).Reader
-	replica := &dispatch.Hosted{Status: new(actors.PublishedStatus)}
+	replica := &dispatch.ReplicaHandle{Status: new(actors.PublishedStatus)}
 	replica.Status.Fail(2, 1, 1, "broken")
 
 	cursor := func(rack string) *readCursor {

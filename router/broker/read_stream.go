@@ -64,7 +64,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	}
 
 	topic, _ := t.Meta.Topic(req.GetTopicId())
-	h, ok := t.Hosted(g)
+	h, ok := t.Replica(g)
 	var st *actors.Status
 	if ok {
 		st = h.Status.Load()
@@ -483,7 +483,7 @@ func (s *Reader) fetchLeaderLogBounds(
 	ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32,
 ) (request.LogBounds, error) {
 	return request.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
-		func(ctx context.Context, _ *dispatch.Hosted) (request.LogBounds, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (request.LogBounds, error) {
 			all, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, g)
 			if err != nil {
 				return request.LogBounds{}, err

@@ -36,7 +36,7 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 func TestReadFailsOnUnusableReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, request.Config{}).Reader
-	r := &readCursor{reader: reader, replica: &dispatch.Hosted{}, highWatermarkAtStart: 5}
+	r := &readCursor{reader: reader, replica: &dispatch.ReplicaHandle{}, highWatermarkAtStart: 5}
 	for name, tc := range map[string]struct {
 		offset             raftcore.Offset
 		st                 actors.Status
@@ -69,7 +69,7 @@ func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{
 		reader:                  newBroker(t, request.Config{}).Reader,
-		replica:                 &dispatch.Hosted{},
+		replica:                 &dispatch.ReplicaHandle{},
 		lastStableOffsetAtStart: 3,
 		highWatermarkAtStart:    5,
 	}

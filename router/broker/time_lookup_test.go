@@ -23,7 +23,7 @@ func TestTimeLookupDoesNotBlockAppends(t *testing.T) {
 		// With one slot, a lookup that held it would block the append below permanently.
 		codecs := f.broker.Reader.codecs
 		codecs.ordinary = flow.NewFairQueue(1)
-		r := &readCursor{reader: f.broker.Reader, replica: &dispatch.Hosted{Group: group}}
+		r := &readCursor{reader: f.broker.Reader, replica: &dispatch.ReplicaHandle{Group: group}}
 		must(t, r.withDecompressionLimit(func(store.View, []byte, partition.EntrySource) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

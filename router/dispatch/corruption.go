@@ -63,7 +63,7 @@ func isAwaitingReplacement(s *actors.Status) bool {
 }
 
 // recordCorruptReplica records that a replica has stopped because its data is corrupt.
-func (b *replicaReconciler) recordCorruptReplica(h *Hosted, d *store.CorruptionError) {
+func (b *replicaReconciler) recordCorruptReplica(h *ReplicaHandle, d *store.CorruptionError) {
 	h.corruption = d
 	b.cfg.Counters.ReplicasDamaged.Add(1)
 	b.cfg.Replica.Logger.Error("replica is corrupt; it was stopped and must be replaced",
@@ -86,7 +86,7 @@ func (r *routerState) raftGroupDisplayName(g raftcore.GroupID) string {
 
 // writeCorruptionMark durably marks a replica as corrupt. Its actor must have stopped, so that the
 // mark is ordered after all of its writes.
-func (b *replicaReconciler) writeCorruptionMark(ctx actor.Context, h *Hosted) {
+func (b *replicaReconciler) writeCorruptionMark(ctx actor.Context, h *ReplicaHandle) {
 	m := store.Mark{Group: h.Group, Replica: h.Replica, File: h.corruption.File, Reason: fmt.Sprint(h.corruption.Err)}
 	w := &actors.WriteRequest{
 		Batch:             new(store.Batch),
@@ -113,7 +113,7 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 // addCorruptReplica registers a replica that was marked as corrupt before the node started. The
 // replica gets no actor, so messages to it become dead letters.
 func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
-	h := &Hosted{
+	h := &ReplicaHandle{
 		Group:        m.Group,
 		Replica:      m.Replica,
 		Status:       &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges},
@@ -129,7 +129,7 @@ func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 
 // replaceReplica stops a replica that is corrupt or has no room for a snapshot, and then starts
 // another one in its place.
-func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID raftcore.ReplicaID) {
+func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *ReplicaHandle, newID raftcore.ReplicaID) {
 	stopping := h.replacementReplicaID != 0
 	h.replacementReplicaID = newID
 	switch {
@@ -143,7 +143,7 @@ func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID r
 // createReplacementReplica overwrites the stored identity of a stopped replica with that
 // of its replacement. This is a single write, so exactly one of the two replicas exists after a
 // crash. It deletes no data.
-func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hosted) {
+func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *ReplicaHandle) {
 	message := "replacing a corrupt replica"
 	if target, ok := b.meta.Target(h.Group); ok && target.Damage == "" && h.corruption == nil {
 		message = "replacing a replica on the same node"

@@ -37,7 +37,7 @@ func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 // framePart holds one replica's messages from a frame. The arrays back the message lists as long as
 // those are short, which saves their allocations.
 type framePart struct {
-	replica    *Hosted
+	replica    *ReplicaHandle
 	messages   actors.InboundMessages
 	heartbeats [1]*raftv1.GroupHeartbeat
 	envelopes  [2]*raftv1.Envelope

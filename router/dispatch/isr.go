@@ -14,7 +14,7 @@ const announcedVotersMax = 2 * metadata.ReplicasMax
 // has last announced them. The caller must not modify the result.
 func (c *Core) NodesOutsideISR(g raftcore.GroupID) []raftcore.NodeID {
 	leader := c.Leader(g)
-	if h, ok := c.Table().Hosted(g); ok && leader.Node == c.Node() {
+	if h, ok := c.Table().Replica(g); ok && leader.Node == c.Node() {
 		if st := h.Status.Load(); st != nil {
 			return st.NodesOutsideISR()
 		}

@@ -77,7 +77,7 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	l := t.Leaders.byGroup[g].Leader
 	t.Leaders.mu.RUnlock()
 
-	if h, ok := t.Load().Hosted(g); ok {
+	if h, ok := t.Load().Replica(g); ok {
 		if st := h.Status.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
 			l = Leader{st.Leader, st.Term}
 		}
@@ -130,7 +130,7 @@ func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 
 	var news []*raftv1.Control
 	for _, h := range l.takeUnannounced(leaders, l.cfg.Limits.LeadsToldMax) {
-		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
+		news = append(news, newLeaderAnnouncementMessage(h.ReplicaHandle, h.term))
 	}
 
 	for _, n := range l.meta.Nodes() {
@@ -152,7 +152,7 @@ func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 		rotation.allowForNewLeaders(len(news), len(leaders))
 		l.restartRotationIfMissed(id, len(leaders), messagesMayBeLost)
 		for _, h := range rotation.advance(leaders, l.countDueRepeats(rotation, len(news))) {
-			l.cfg.Sender.SendControl(id, newLeaderAnnouncementMessage(h.Hosted, h.term))
+			l.cfg.Sender.SendControl(id, newLeaderAnnouncementMessage(h.ReplicaHandle, h.term))
 			rotation.lastRepeatTick = l.liveness.currentTick
 		}
 	}
@@ -239,7 +239,7 @@ func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (t
 	return taken
 }
 
-func newLeaderAnnouncementMessage(h *Hosted, term uint64) *raftv1.Control {
+func newLeaderAnnouncementMessage(h *ReplicaHandle, term uint64) *raftv1.Control {
 	c := &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(h.Group), Term: term}
 	for _, n := range h.Status.Load().NodesOutsideISR() {
 		c.OutOfSyncNodes = append(c.OutOfSyncNodes, uint64(n))

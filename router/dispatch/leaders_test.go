@@ -154,7 +154,8 @@ func TestLeaderCacheEvictsDeletedGroups(t *testing.T) {
 
 func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
 	var l leaderAnnouncer
-	leaders := []leaderReplica{{Hosted: &Hosted{Group: 2}, term: 1}, {Hosted: &Hosted{Group: 3}, term: 1}}
+	leaders := []leaderReplica{{ReplicaHandle: &ReplicaHandle{Group: 2}, term: 1},
+		{ReplicaHandle: &ReplicaHandle{Group: 3}, term: 1}}
 	l.takeUnannounced(leaders, 2)
 
 	leaders[0].outsideISR = 1
@@ -169,7 +170,7 @@ func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
 func TestRotationSurvivesReplacedReplica(t *testing.T) {
 	leadersOf := func(groups ...raftcore.GroupID) (leaders []leaderReplica) {
 		for _, g := range groups {
-			leaders = append(leaders, leaderReplica{Hosted: &Hosted{Group: g}})
+			leaders = append(leaders, leaderReplica{ReplicaHandle: &ReplicaHandle{Group: g}})
 		}
 		return leaders
 	}

@@ -7,7 +7,7 @@ import "github.com/multiraftd/multiraftd/internal/capacity"
 func (t *Table) LimitUsage() []capacity.Usage {
 	all := t.Meta.Usage()
 	for _, g := range t.Groups() {
-		h, _ := t.Hosted(g)
+		h, _ := t.Replica(g)
 		if st := h.Status.Load(); st != nil && st.Failure == "" {
 			all = append(all, st.Limits...)
 		}
@@ -22,7 +22,7 @@ func (t *Table) LimitUsage() []capacity.Usage {
 
 func (t *Table) rankTopicsByProducers(r *capacity.Ranking) {
 	for _, g := range t.Groups() {
-		h, _ := t.Hosted(g)
+		h, _ := t.Replica(g)
 		topic, _, isPartition := t.Meta.Partition(g)
 		if st := h.Status.Load(); isPartition && st != nil {
 			r.Add(topic.GetName(), st.ProducerBytes)

@@ -274,7 +274,7 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 
 	rt := newRouter(r.core.cfg)
 	rt.meta = r.core.Table().Meta
-	rt.replicasByGroup = map[raftcore.GroupID]*Hosted{7: {Group: 7, PID: replica}}
+	rt.replicasByGroup = map[raftcore.GroupID]*ReplicaHandle{7: {Group: 7, PID: replica}}
 	router := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*InboundFrame); ok {
 			rt.handleFrame(ctx, m)

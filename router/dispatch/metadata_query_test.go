@@ -42,7 +42,7 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 	r.metadataReplicaFixture.spawnCore()
 	r.metadataReplicaFixture.runUntilIdle()
 
-	h, _ := r.metadataReplicaFixture.core.Table().Hosted(raftcore.MetadataGroup)
+	h, _ := r.metadataReplicaFixture.core.Table().Replica(raftcore.MetadataGroup)
 	r.routerActor.replicasByGroup[raftcore.MetadataGroup] = h
 	r.commitNextEntry()
 	opts := actor.WithDispatcher(r)

@@ -54,7 +54,7 @@ type replicaStartupQueue struct {
 // startingReplica is an entry in the replicaStartupQueue: a replica that has not found a leader
 // yet.
 type startingReplica struct {
-	*Hosted
+	*ReplicaHandle
 	// campaignChangedAtTick is the tick at which the replica last gained or lost its startup slot
 	// (its permission to campaign). It is initially 0.
 	campaignChangedAtTick int
@@ -98,7 +98,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 
 	for _, h := range running {
 		switch {
-		case h.actorStopped || p.hasFinishedStarting(h.Hosted):
+		case h.actorStopped || p.hasFinishedStarting(h.ReplicaHandle):
 		// A leader that stays busy instead of quiescing stops counting toward the limit on starting
 		// replicas after a while.
 		case h.knowsLeaderOrHasFailed() &&
@@ -107,7 +107,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			s.campaigning = append(s.campaigning, h)
 		default:
 			ctx.Send(p.clockActor, &actors.UnsubscribeTicks{PID: h.PID})
-			waiting = append(waiting, startingReplica{h.Hosted, now})
+			waiting = append(waiting, startingReplica{h.ReplicaHandle, now})
 		}
 	}
 
@@ -122,15 +122,15 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			switch {
 			case h.actorStopped:
 			case h.knowsLeaderOrHasFailed():
-				p.startTickingReplica(ctx, h.Hosted)
+				p.startTickingReplica(ctx, h.ReplicaHandle)
 			case len(s.campaigning) < slots &&
 				(first && h.campaignChangedAtTick == 0 && h.isFirstVoter() ||
 					!first && now-h.campaignChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTimeoutTicks()):
-				p.startTickingReplica(ctx, h.Hosted)
+				p.startTickingReplica(ctx, h.ReplicaHandle)
 				if first {
 					ctx.Send(h.PID, &actors.StartCampaign{})
 				}
-				s.campaigning = append(s.campaigning, startingReplica{h.Hosted, now})
+				s.campaigning = append(s.campaigning, startingReplica{h.ReplicaHandle, now})
 			default:
 				s.waitingToCampaign = append(s.waitingToCampaign, h)
 			}
@@ -140,7 +140,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 }
 
 // knowsLeaderOrHasFailed reports whether the replica knows a leader or has failed.
-func (h *Hosted) knowsLeaderOrHasFailed() bool {
+func (h *ReplicaHandle) knowsLeaderOrHasFailed() bool {
 	st := h.Status.Load()
 	return st != nil && (st.Leader != 0 || st.Failure != "")
 }
@@ -148,18 +148,18 @@ func (h *Hosted) knowsLeaderOrHasFailed() bool {
 // hasFinishedStarting reports whether a replica has finished starting, and so no longer counts
 // toward the limit on starting replicas. That is the case if it has failed, follows a leader, or is
 // quiesced. If quiescing is disabled, becoming the leader is enough.
-func (p *replicaThrottler) hasFinishedStarting(h *Hosted) bool {
+func (p *replicaThrottler) hasFinishedStarting(h *ReplicaHandle) bool {
 	st := h.Status.Load()
 	return h.knowsLeaderOrHasFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
 }
 
 // isFirstVoter reports whether the replica comes first in its Raft group's voter list.
-func (h *Hosted) isFirstVoter() bool {
+func (h *ReplicaHandle) isFirstVoter() bool {
 	st := h.Status.Load()
 	return st != nil && len(st.VoterIDs) > 0 && st.VoterIDs[0] == st.Replica
 }
 
-func (p *replicaThrottler) startTickingReplica(ctx actor.Context, h *Hosted) {
+func (p *replicaThrottler) startTickingReplica(ctx actor.Context, h *ReplicaHandle) {
 	ctx.Send(p.clockActor, &actors.SubscribeTicks{PID: h.PID, Ticks: h.tickCounter})
 }
 

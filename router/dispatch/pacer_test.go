@@ -14,7 +14,7 @@ import (
 // candidates.
 func (r *coreFixture) countLeadersAndCandidates() (leaders, candidates int) {
 	for _, g := range r.core.Table().Groups()[1:] {
-		h, _ := r.core.Table().Hosted(g)
+		h, _ := r.core.Table().Replica(g)
 		if st := h.Status.Load(); st.Role == raftcore.Leader {
 			leaders++
 		} else if st.Role != raftcore.Follower {
@@ -67,7 +67,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		awake := 0
 		led = 0
 		for _, g := range r.core.Table().Groups()[1:] {
-			h, _ := r.core.Table().Hosted(g)
+			h, _ := r.core.Table().Replica(g)
 			if st := h.Status.Load(); st.Role == raftcore.Leader {
 				led++
 				if !st.Quiet {
@@ -167,11 +167,11 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	replica := w.routerActor.replicasByGroup[7].PID
-	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
+	led, _ := w.core.Table().Replica(raftcore.MetadataGroup) // led by node 1
 	const many = 2*replicaWakesPerTickMax + 50
 
 	for g := range raftcore.GroupID(many) {
-		w.routerActor.registerReplica(&Hosted{
+		w.routerActor.registerReplica(&ReplicaHandle{
 			Group:  100 + g,
 			PID:    actor.NewPID(replica.Address, replica.Id),
 			Status: led.Status,
@@ -194,7 +194,7 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 
 func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	w := newPeerFailureFixture(t)
-	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
+	led, _ := w.core.Table().Replica(raftcore.MetadataGroup) // led by node 1
 	const many = 5 * replicaWakesPerTickMax
 	told := map[string]bool{}
 
@@ -204,7 +204,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 				told[ctx.Self().Id] = true
 			}
 		}, actor.WithDispatcher(w)))
-		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: pid, Status: led.Status})
+		w.routerActor.registerReplica(&ReplicaHandle{Group: 100 + g, PID: pid, Status: led.Status})
 	}
 
 	for start := range uint64(10) { // node 2 restarts faster than all replicas can be notified
@@ -244,9 +244,9 @@ func overloadedBacklog(t *testing.T, system *actor.ActorSystem) *actors.Backlog 
 func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	replica := w.routerActor.replicasByGroup[7].PID
-	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
+	led, _ := w.core.Table().Replica(raftcore.MetadataGroup) // led by node 1
 	for g := range raftcore.GroupID(5 * replicaWakesPerTickMax) {
-		w.routerActor.registerReplica(&Hosted{
+		w.routerActor.registerReplica(&ReplicaHandle{
 			Group:  100 + g,
 			PID:    actor.NewPID(replica.Address, replica.Id),
 			Status: led.Status,

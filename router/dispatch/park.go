@@ -69,7 +69,7 @@ func (b *replicaReconciler) stopReplicaKeepingData(ctx actor.Context, g raftcore
 // unregisterAndFlushReplica removes a stopped replica from the routing table but keeps its data. It
 // queues an empty write, whose completion shows that the replica's earlier writes are stored. The
 // replica must not restart before then, or it would load an incomplete log.
-func (b *replicaReconciler) unregisterAndFlushReplica(ctx actor.Context, h *Hosted) {
+func (b *replicaReconciler) unregisterAndFlushReplica(ctx actor.Context, h *ReplicaHandle) {
 	b.unregisterReplica(h)
 	b.deletedTopicReplicas[h.Group] = deletedTopicReplica{replica: h.Replica}
 	b.scheduleRoutingTablePublish(ctx)

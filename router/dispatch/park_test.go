@@ -64,7 +64,7 @@ func (r *undeleteFixture) undeleteTopic() {
 // running.
 func (r *undeleteFixture) wantStoppedWithData() {
 	r.t.Helper()
-	_, runs := r.core.Table().Hosted(r.group)
+	_, runs := r.core.Table().Replica(r.group)
 	if id, data := r.readStoredReplica(r.group); runs || id.IsTombstone || !data || len(r.core.Table().Deleted) > 0 {
 		r.t.Fatalf("replica of a soft-deleted topic: running %v, stored %+v, has data %v, reported deleted %v, "+
 			"want it stopped with its data and not deleted", runs, id, data, r.core.Table().Deleted)

@@ -41,7 +41,7 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	w.routerActor.meta = w.core.Table().Meta
 	w.routerActor.clockActor = sink
 	w.replicaStatusBoard.Changes = w.routerActor.replicaStatusCache.statusChanges
-	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Status: w.replicaStatusBoard})
+	w.routerActor.registerReplica(&ReplicaHandle{Group: 7, PID: replica, Status: w.replicaStatusBoard})
 	w.routerActor.cfg.Tables = NewTables()
 	w.routerActor.publishRoutingTable()
 	w.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -181,7 +181,7 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	must(t, other.kv.Commit(b, true))
 	other.startCoreAndElectLeaders()
 
-	h, _ := other.core.Table().Hosted(7)
+	h, _ := other.core.Table().Replica(7)
 	h.Status.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(h)
 	w.routerActor.publishRoutingTable()

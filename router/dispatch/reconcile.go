@@ -297,7 +297,7 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 // handleReplicaStopped runs when a replica's actor has terminated, so all its writes are queued in
 // the LogWriter. It continues the operation that stopped the actor: a replacement, a repair, a
 // topic deletion or the replica's own deletion.
-func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
+func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *ReplicaHandle) {
 	h.actorStopped = true
 	if h.replacementReplicaID != 0 {
 		b.createReplacementReplica(ctx, h)
@@ -376,7 +376,7 @@ func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 // spawnReplica starts the actor of the stored replica of g. The replica receives no ticks yet.
 func (b *replicaReconciler) spawnReplica(
 	ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool,
-) *Hosted {
+) *ReplicaHandle {
 	b.replicaSpawnCount++
 	cfg := b.cfg.Replica
 	cfg.Group = g
@@ -434,7 +434,7 @@ func (b *replicaReconciler) spawnReplica(
 		cfg.Tiering = policies.Tiering
 	}
 
-	h := &Hosted{Group: g, Replica: id, Status: cfg.Status, tickCounter: cfg.Ticks}
+	h := &ReplicaHandle{Group: g, Replica: id, Status: cfg.Status, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))
 	b.registerReplica(h)
 	b.sendTargetMembership(ctx, g)

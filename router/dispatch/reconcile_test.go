@@ -138,12 +138,12 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 			target, st)
 	}
 
-	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
+	if _, ok := r.core.Table().Replica(g); !ok || len(r.core.Table().Deleted) != 0 {
 		t.Fatal("replica was deleted before the move completed, want it still hosted")
 	}
 
 	r.completeMove(g, target) // as if the other nodes had completed the move
-	if _, ok := r.core.Table().Hosted(g); ok {
+	if _, ok := r.core.Table().Replica(g); ok {
 		t.Fatal("replica is still hosted after the move completed, want it deleted")
 	}
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || id.Replica != 1 || data {
@@ -215,7 +215,7 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		}
 
 		id, data := r.readStoredReplica(g)
-		_, hosted := r.core.Table().Hosted(g)
+		_, hosted := r.core.Table().Replica(g)
 		if !id.IsTombstone || data || hosted ||
 			!slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
 			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, "+
@@ -276,7 +276,7 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		// the new one.
 		r.core.system.Root.Send(r.core.routerPID, &MetadataApplied{r.core.Table().Meta})
 		r.runUntilIdle()
-		if _, ok := r.core.Table().Hosted(g); !ok {
+		if _, ok := r.core.Table().Replica(g); !ok {
 			t.Fatal("redelivering the metadata deleted the new replica, want it still hosted")
 		}
 	}
@@ -313,7 +313,7 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	// Deliver older metadata, which still assigns the deleted replica to this node.
 	r2.core.system.Root.Send(r2.core.routerPID, &MetadataApplied{placed})
 	r2.runUntilIdle()
-	if _, ok := r2.core.Table().Hosted(g); ok {
+	if _, ok := r2.core.Table().Replica(g); ok {
 		t.Fatal("stale metadata recreated a deleted replica, want it to stay deleted")
 	}
 }
@@ -323,7 +323,7 @@ func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 	g := r.createPartition("t")
 	r.core.system.Root.Send(r.core.routerPID, &MetadataApplied{metadata.EmptyState()})
 	r.runUntilIdle()
-	if _, ok := r.core.Table().Hosted(g); !ok {
+	if _, ok := r.core.Table().Replica(g); !ok {
 		t.Fatal("applying empty metadata removed the replica, want it still hosted")
 	}
 	if id, data := r.readStoredReplica(g); id.IsTombstone || !data {

@@ -74,7 +74,7 @@ func (r *routerState) requestRepair(ctx actor.Context, d *store.CorruptionError)
 // suspendForRepair marks a replica that failed on a corrupt log entry as waiting for the repair. It
 // returns false for other kinds of corruption. It also returns false for the metadata replica,
 // because the node needs that replica to find the peers that could supply the entry.
-func (b *replicaReconciler) suspendForRepair(h *Hosted, d *store.CorruptionError) bool {
+func (b *replicaReconciler) suspendForRepair(h *ReplicaHandle, d *store.CorruptionError) bool {
 	if _, ok := d.CorruptEntryRef(); !ok || h.Group == raftcore.MetadataGroup {
 		return false
 	}

@@ -25,8 +25,8 @@ func newReporterFixture(t *testing.T, leadersPerReport int) reporterFixture {
 	router := newRouter(cfg)
 	router.groupIDs = r.core.Table().groupIDs
 	for _, g := range router.groupIDs {
-		h, _ := r.core.Table().Hosted(g)
-		router.replicasByGroup[g] = &Hosted{Group: g, Status: h.Status}
+		h, _ := r.core.Table().Replica(g)
+		router.replicasByGroup[g] = &ReplicaHandle{Group: g, Status: h.Status}
 	}
 
 	f := reporterFixture{r, &router.statusReporter}

@@ -39,8 +39,8 @@ func newRouter(cfg Config) *Router {
 	r.routerState = routerState{
 		cfg:                     cfg,
 		meta:                    metadata.EmptyState(),
-		replicasByGroup:         map[raftcore.GroupID]*Hosted{},
-		replicasByPID:           map[string]*Hosted{},
+		replicasByGroup:         map[raftcore.GroupID]*ReplicaHandle{},
+		replicasByPID:           map[string]*ReplicaHandle{},
 		diskFullReportTicksLeft: map[raftcore.NodeID]int{},
 		unconfirmedDeletions:    r.reconciler.unconfirmedDeletions,
 		replicaStatusCache:      replicaStatusCache{statusChanges: &actors.Changes{}, needsRebuild: true},

@@ -192,7 +192,7 @@ func (r *coreFixture) createTopic(name string, partitions uint32) {
 
 func (r *coreFixture) publishedReplicaStatus(g raftcore.GroupID) *actors.Status {
 	r.t.Helper()
-	h, ok := r.core.Table().Hosted(g)
+	h, ok := r.core.Table().Replica(g)
 	if !ok || h.Status.Load() == nil {
 		r.t.Fatalf("group %d has no published replica status, want a hosted replica", g)
 	}
@@ -247,9 +247,9 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 		t.Fatalf("hosted groups after creating two topics = %v, want 4 groups", got)
 	}
 
-	before := map[raftcore.GroupID]*Hosted{}
+	before := map[raftcore.GroupID]*ReplicaHandle{}
 	for _, g := range r.core.Table().Groups() {
-		before[g], _ = r.core.Table().Hosted(g)
+		before[g], _ = r.core.Table().Replica(g)
 		if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader {
 			t.Errorf("status of the only replica of group %d = %+v, want leader", g, st)
 		}
@@ -263,7 +263,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	r.runUntilIdle()
 
 	for g, h := range before {
-		if now, _ := r.core.Table().Hosted(g); now != h {
+		if now, _ := r.core.Table().Replica(g); now != h {
 			t.Errorf("reapplying the same metadata respawned group %d, want the existing replica kept", g)
 		}
 	}

@@ -59,7 +59,7 @@ func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 // If only the local disk is full, RoomFor also starts a leadership transfer to a node with free
 // space. A full disk therefore blocks a partition only briefly. Only an append triggers the
 // transfer, so idle partitions keep their leader.
-func (c *Core) RoomFor(h *Hosted) error {
+func (c *Core) RoomFor(h *ReplicaHandle) error {
 	level := c.cfg.Replica.Space.Level()
 	voters := h.Status.Load().Voters
 	full := c.Table().Full

@@ -23,9 +23,9 @@ type routerState struct {
 	logCleaner *actor.PID
 	meta       *metadata.State
 
-	replicasByGroup map[raftcore.GroupID]*Hosted
+	replicasByGroup map[raftcore.GroupID]*ReplicaHandle
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
-	replicasByPID   map[string]*Hosted
+	replicasByPID   map[string]*ReplicaHandle
 	// diskFullReportTicksLeft maps each peer that has reported a full disk to the number of ticks
 	// until that report expires.
 	diskFullReportTicksLeft map[raftcore.NodeID]int
@@ -41,7 +41,7 @@ type routerState struct {
 }
 
 // registerReplica adds a replica to the Router's set of local replicas.
-func (r *routerState) registerReplica(h *Hosted) {
+func (r *routerState) registerReplica(h *ReplicaHandle) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
 		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
 	}
@@ -52,7 +52,7 @@ func (r *routerState) registerReplica(h *Hosted) {
 }
 
 // unregisterReplica removes a replica from the Router's set of local replicas.
-func (r *routerState) unregisterReplica(h *Hosted) {
+func (r *routerState) unregisterReplica(h *ReplicaHandle) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); ok {
 		r.groupIDs = slices.Delete(r.groupIDs, i, i+1)
 	}

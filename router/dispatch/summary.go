@@ -10,21 +10,21 @@ type replicaStatusCache struct {
 	needsRebuild  bool            // a replica was added or removed, or nothing is cached yet
 
 	leaderReplicas  []leaderReplica
-	failedReplicas  []*Hosted
-	corruptReplicas []*Hosted
+	failedReplicas  []*ReplicaHandle
+	corruptReplicas []*ReplicaHandle
 	diskStalled     bool
 }
 
 // leaderReplica is a local replica that leads its Raft group, with its term.
 type leaderReplica struct {
-	*Hosted
+	*ReplicaHandle
 	term       uint64
 	outsideISR uint64 // see actors.StatusSummary
 }
 
 // refreshReplicaStatusCache returns the cached lists of the local replicas that lead, have failed
 // or are corrupt. It rebuilds the lists if necessary. A replica's status can change at any time, so
-// load it from Hosted.PublishedStatus if the latest value is needed.
+// load it from ReplicaHandle.PublishedStatus if the latest value is needed.
 func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 	c := &r.replicaStatusCache
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {

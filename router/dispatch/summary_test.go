@@ -24,9 +24,9 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 		}
 	}
 
-	here := map[raftcore.GroupID]*Hosted{}
+	here := map[raftcore.GroupID]*ReplicaHandle{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
-		here[g] = &Hosted{
+		here[g] = &ReplicaHandle{
 			Group:  g,
 			PID:    actor.NewPID("", fmt.Sprint(g)),
 			Status: &actors.PublishedStatus{Changes: r.replicaStatusCache.statusChanges},

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Hosted is the handle of a replica on this node.
-type Hosted struct {
+// ReplicaHandle is the handle of a replica on this node.
+type ReplicaHandle struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	PID     *actor.PID
@@ -50,7 +50,7 @@ type Hosted struct {
 // ServesFollowerReads reports whether the replica is a follower that is in sync, and may therefore
 // serve consumers without contacting the leader. Use an actors.Watch to be notified when the result
 // changes.
-func (h *Hosted) ServesFollowerReads() bool {
+func (h *ReplicaHandle) ServesFollowerReads() bool {
 	st := h.Status.Load()
 	return st != nil && st.InSync && !h.Status.Stopped()
 }
@@ -58,7 +58,7 @@ func (h *Hosted) ServesFollowerReads() bool {
 // localReplicaSet is an immutable set of this node's replicas. Successive routing tables share one
 // set until a replica is added or removed.
 type localReplicaSet struct {
-	replicasByGroup map[raftcore.GroupID]*Hosted
+	replicasByGroup map[raftcore.GroupID]*ReplicaHandle
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
 	changeCount     uint64
 }
@@ -77,9 +77,9 @@ type Table struct {
 }
 
 // NewTable returns a routing table that no Router has published, for a fake of Core.
-func NewTable(meta *metadata.State, replicas ...*Hosted) *Table {
+func NewTable(meta *metadata.State, replicas ...*ReplicaHandle) *Table {
 	t := &Table{Meta: meta}
-	t.replicasByGroup = make(map[raftcore.GroupID]*Hosted, len(replicas))
+	t.replicasByGroup = make(map[raftcore.GroupID]*ReplicaHandle, len(replicas))
 	for _, h := range replicas {
 		t.replicasByGroup[h.Group] = h
 	}
@@ -88,8 +88,8 @@ func NewTable(meta *metadata.State, replicas ...*Hosted) *Table {
 	return t
 }
 
-// Hosted returns this node's replica of Raft group g, or false if it has none.
-func (t *Table) Hosted(g raftcore.GroupID) (*Hosted, bool) {
+// Replica returns this node's replica of Raft group g, or false if it has none.
+func (t *Table) Replica(g raftcore.GroupID) (*ReplicaHandle, bool) {
 	h, ok := t.replicasByGroup[g]
 	return h, ok
 }
@@ -134,7 +134,7 @@ func (t *Tables) Load() *Table { return t.routingTable.Load() }
 // IsMetadataCurrent reports whether the node follows a metadata leader, and has applied an entry of
 // that leader's term.
 func (t *Table) IsMetadataCurrent() bool {
-	h, ok := t.Hosted(raftcore.MetadataGroup)
+	h, ok := t.Replica(raftcore.MetadataGroup)
 	if !ok {
 		return false
 	}

@@ -22,7 +22,7 @@ func (r *undeleteFixture) wantTombstone(when string, want bool) {
 	r.tick(2)
 
 	id, hasData := r.readStoredReplica(r.group)
-	_, isHosted := r.core.Table().Hosted(r.group)
+	_, isHosted := r.core.Table().Replica(r.group)
 	if id.IsTombstone != want || !want && id != (store.StoredReplica{}) || hasData || isHosted {
 		r.t.Fatalf("%s: stored %+v, has data %v, hosted %v, want no replica and a tombstone: %v",
 			when, id, hasData, isHosted, want)

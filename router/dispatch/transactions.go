@@ -58,7 +58,7 @@ func (c transactionMessageRouter) Respond(to transaction.Address, m *coordinator
 // replica is the leader. Otherwise it drops the message. A follower could not handle it, and would
 // be woken needlessly if it is quiesced.
 func (c transactionMessageRouter) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
-	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
+	h, ok := c.cfg.Tables.Load().Replica(raftcore.GroupID(e.GetGroupId()))
 	if !ok || h.Status.Load().Summarize().Leads == 0 {
 		return
 	}

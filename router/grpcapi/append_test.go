@@ -334,8 +334,8 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 }
 
 // firstPartitionReplica returns node n's replica of partition 0 of the first topic, or nil.
-func firstPartitionReplica(n *testNode) *dispatch.Hosted {
-	h, _ := n.core.Table().Hosted(2)
+func firstPartitionReplica(n *testNode) *dispatch.ReplicaHandle {
+	h, _ := n.core.Table().Replica(2)
 	return h
 }
 

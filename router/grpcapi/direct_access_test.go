@@ -43,7 +43,7 @@ func testAccessChangeOnLaggingFollower(t *testing.T, change accessChange) {
 	c := newCluster(t, 2)
 	leader := c.nodes[1]
 	follower := c.nodes[2]
-	if h, _ := leader.core.Table().Hosted(raftcore.MetadataGroup); h.Status.Load().Leader != leader.id {
+	if h, _ := leader.core.Table().Replica(raftcore.MetadataGroup); h.Status.Load().Leader != leader.id {
 		leader, follower = follower, leader
 	}
 

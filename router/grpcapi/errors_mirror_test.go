@@ -104,7 +104,7 @@ func (r *rpcErrorFixture) addRoutingErrorCases(rpc string, call func() error) {
 	failed := new(actors.PublishedStatus)
 	failed.Fail(raftcore.MetadataGroup, 1, r.id, "planted")
 
-	for want, replicas := range map[reason.Reason][]*dispatch.Hosted{
+	for want, replicas := range map[reason.Reason][]*dispatch.ReplicaHandle{
 		reason.NotLeader:     nil,
 		reason.NoLeader:      {{Group: raftcore.MetadataGroup, Status: new(actors.PublishedStatus)}},
 		reason.ReplicaFailed: {{Group: raftcore.MetadataGroup, Status: failed}},

@@ -32,7 +32,7 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 
 		testkit.Eventually(t, "the node leads", func() bool {
 			core.Tick()
-			h, ok := core.Table().Hosted(raftcore.MetadataGroup)
+			h, ok := core.Table().Replica(raftcore.MetadataGroup)
 			return ok && h.Status.Load() != nil && h.Status.Load().Role == raftcore.Leader
 		})
 

@@ -22,7 +22,7 @@ func startOneOfThreeNodes(t *testing.T) *testNode {
 	c := newEmptyCluster(t)
 	n := c.startNode(1, c.metadataMembers(3), nil)
 	testkit.Eventually(t, "the replica has opened", func() bool {
-		h, ok := n.core.Table().Hosted(1)
+		h, ok := n.core.Table().Replica(1)
 		return ok && h.Status.Load() != nil
 	})
 	return n

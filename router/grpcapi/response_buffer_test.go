@@ -201,7 +201,7 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 		var at, other *testNode
 
 		for _, n := range c.nodes {
-			if _, ok := n.core.Table().Hosted(2); ok {
+			if _, ok := n.core.Table().Replica(2); ok {
 				at = n
 			} else {
 				other = n

@@ -155,7 +155,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n := newSingleNode(t)
-		h, _ := n.core.Table().Hosted(1)
+		h, _ := n.core.Table().Replica(1)
 		testkit.Eventually(t, "the controller records the voters and that the group knows of the change", func() bool {
 			b := h.Status.Load()
 			return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
@@ -219,7 +219,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		var leader *testNode
 		testkit.Eventually(t, "the metadata leader is known", func() bool {
 			for _, n := range c.nodes {
-				if h, _ := n.core.Table().Hosted(1); h.Status.Load().Leader == n.id {
+				if h, _ := n.core.Table().Replica(1); h.Status.Load().Leader == n.id {
 					leader = n
 				}
 			}
@@ -236,7 +236,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 		// because it may have learned the leaders from another node.
 		testkit.Eventually(t, "its own replicas know their leaders", func() bool {
 			for _, p := range topic.GetPartitions() {
-				h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
+				h, ok := leader.core.Table().Replica(raftcore.GroupID(p.GetGroupId()))
 				if !ok || h.Status.Load() == nil || h.Status.Load().Leader == 0 {
 					return false
 				}

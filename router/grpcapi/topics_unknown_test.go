@@ -71,7 +71,7 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 
 		c.startNode(2, c.metadataMembers(3), nil)
 		testkit.Eventually(t, "node 1 has applied something of a leader", func() bool {
-			h, ok := first.core.Table().Hosted(raftcore.MetadataGroup)
+			h, ok := first.core.Table().Replica(raftcore.MetadataGroup)
 			if !ok {
 				return false
 			}

@@ -71,7 +71,7 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		// updates it only after it has acknowledged the append.
 		testkit.Eventually(t, "the replica's status includes the record", func() bool {
 			topic, _ := n.core.Table().Meta.Topic(old)
-			h, ok := n.core.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))
+			h, ok := n.core.Table().Replica(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))
 			return ok && h.Status.Load().Bytes > 0
 		})
 

@@ -71,7 +71,7 @@ func (h *metadataHandler) listBrokers() brokerList {
 // reachesMetadataMajority reports whether this node has recently received messages from a majority
 // of the voters of the metadata Raft group.
 func (h *metadataHandler) reachesMetadataMajority() bool {
-	replica, ok := h.broker.Table().Hosted(raftcore.MetadataGroup)
+	replica, ok := h.broker.Table().Replica(raftcore.MetadataGroup)
 	if !ok || replica.Status.Load() == nil {
 		return false
 	}

@@ -301,7 +301,7 @@ func (rc *recoveredCluster) leader(g raftcore.GroupID) *recoveredNode {
 		if s == nil || s.Role != raftcore.Leader || s.AppliedTerm != s.Term {
 			continue
 		}
-		if h, _ := n.routerCore.Table().Hosted(g); h.Status.StoredBounds().Current {
+		if h, _ := n.routerCore.Table().Replica(g); h.Status.StoredBounds().Current {
 			return n
 		}
 	}
@@ -496,7 +496,7 @@ func (n *recoveredNode) tickLoop() {
 }
 
 func (n *recoveredNode) status(g raftcore.GroupID) *actors.Status {
-	h, ok := n.routerCore.Table().Hosted(g)
+	h, ok := n.routerCore.Table().Replica(g)
 	if !ok {
 		return nil
 	}

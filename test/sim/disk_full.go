@@ -71,7 +71,7 @@ func (ds *diskFullInjector) rejectsAppend(n *node, g raftcore.GroupID) bool {
 	if s == nil || s.Role != raftcore.Leader {
 		return false
 	}
-	if h, _ := n.routerCore.Table().Hosted(g); n.routerCore.RoomFor(h) != nil {
+	if h, _ := n.routerCore.Table().Replica(g); n.routerCore.RoomFor(h) != nil {
 		ds.sim.recordFault(appendRejectedForFullDisk, "")
 		return true
 	}

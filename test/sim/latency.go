@@ -155,7 +155,7 @@ func (sc *latencyScenario) startReader(n *node, offset raftcore.Offset) (isRead 
 		return func() bool { return len(reply) > 0 && <-reply == nil }
 	}
 
-	replica, _ := n.routerCore.Table().Hosted(sc.group)
+	replica, _ := n.routerCore.Table().Replica(sc.group)
 	w := &recordWatcher{board: replica.Status, offset: offset, mustCheck: true}
 	w.watch.Watcher = w
 	w.isRecordReadable()

@@ -210,7 +210,7 @@ func (d *disk) recordLocalAppendResponse(message any) {
 
 	table := d.node.routerCore.Table()
 	for _, g := range table.Groups() {
-		if h, ok := table.Hosted(g); !ok || !h.PID.Equal(w.Requester) {
+		if h, ok := table.Replica(g); !ok || !h.PID.Equal(w.Requester) {
 			continue
 		}
 

@@ -114,7 +114,7 @@ func (n *node) status(g raftcore.GroupID) *actors.Status {
 	if !n.up || n.routerCore == nil {
 		return nil
 	}
-	h, ok := n.routerCore.Table().Hosted(g)
+	h, ok := n.routerCore.Table().Replica(g)
 	if !ok {
 		return nil
 	}

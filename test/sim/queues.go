@@ -275,7 +275,7 @@ func (n recoveredQueueNode) View() (store.View, error) {
 }
 
 func publishedStatusOf(core *dispatch.Core, g raftcore.GroupID) *actors.PublishedStatus {
-	h, ok := core.Table().Hosted(g)
+	h, ok := core.Table().Replica(g)
 	if !ok || h.Status.Load() == nil {
 		return nil
 	}

@@ -60,7 +60,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 
 	t := n.routerCore.Table()
 	for _, g := range t.Groups() {
-		h, _ := t.Hosted(g)
+		h, _ := t.Replica(g)
 		s := h.Status.Load()
 		if last := n.lastStatus[g]; s != nil && s != last {
 			// Each running replica publishes its status through its own PublishedStatus. A different PublishedStatus

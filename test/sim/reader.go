@@ -100,7 +100,7 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 // checkTail checks that the records which a replica keeps in memory for readers are the last ones
 // in its store. p is the result of a read from that store.
 func (r *readerClient) checkTail(n *node, g raftcore.GroupID, p readResult) {
-	h, ok := n.routerCore.Table().Hosted(g)
+	h, ok := n.routerCore.Table().Replica(g)
 	if !ok || h.Status.Tail() == nil {
 		return
 	}
@@ -178,7 +178,7 @@ func (r *readerClient) waitAndReadNextRecord(l *observedPartition) {
 		Group: l.group,
 		Msg:   &actors.WaitReadableRequest{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply},
 	})
-	h, _ := n.routerCore.Table().Hosted(l.group)
+	h, _ := n.routerCore.Table().Replica(l.group)
 	r.pollForNextRecord(n, incarnation, h.Replica, l, next, reply)
 }
 
@@ -195,7 +195,7 @@ func (r *readerClient) pollForNextRecord(
 			// The node has replied that a new record exists, so the read must return it. The
 			// exception is a replica that was replaced since the reply: the node may have found it
 			// corrupt and created an empty one.
-			h, ok := n.routerCore.Table().Hosted(l.group)
+			h, ok := n.routerCore.Table().Replica(l.group)
 			r.readFromNode(n, l, next, !ok || h.Replica == replica)
 		}
 	default:
@@ -255,7 +255,7 @@ func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64
 		return
 	}
 
-	h, ok := r.node.routerCore.Table().Hosted(g)
+	h, ok := r.node.routerCore.Table().Replica(g)
 	delete(r.node.pendingRequests, r)
 	if err != nil || !ok {
 		return
@@ -327,7 +327,7 @@ func (n *node) servesFollowerReads(g raftcore.GroupID) bool {
 	if n.status(g) == nil {
 		return false
 	}
-	h, _ := n.routerCore.Table().Hosted(g)
+	h, _ := n.routerCore.Table().Replica(g)
 	return h.ServesFollowerReads()
 }
 
@@ -435,7 +435,7 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 			continue
 		}
 
-		h, _ := n.routerCore.Table().Hosted(g)
+		h, _ := n.routerCore.Table().Replica(g)
 		stored := h.Status.StoredBounds().HighWatermark
 		highest = max(highest, stored)
 		if stored < required && n.servesFollowerReads(g) {

@@ -64,7 +64,7 @@ func (rc *recordChecker) checkValuesUnchanged(
 
 // checkAck checks, at the moment of an acknowledgement, that a majority has fsynced the entry.
 func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.ProposeResult, values []uint64) {
-	h, ok := n.routerCore.Table().Hosted(l.group)
+	h, ok := n.routerCore.Table().Replica(l.group)
 	if !ok {
 		rc.sim.failf("an acknowledgement from nowhere", "node %d has no replica of group %d", n.id, l.group)
 		return
@@ -94,7 +94,7 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 
 	rc.sim.addToTraceHash(n.id, uint64(from), uint64(len(p.recordValues)))
 	rc.checkValuesUnchanged(l, "a read", from, p.recordValues)
-	h, ok := n.routerCore.Table().Hosted(l.group)
+	h, ok := n.routerCore.Table().Replica(l.group)
 	if !ok || h.Status.Load() == nil {
 		return
 	}

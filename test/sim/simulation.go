@@ -286,7 +286,7 @@ func (sim *simulation) randomNodeIfUp() *node {
 
 // lacksReplica reports whether n does not host a replica of Raft group g.
 func (sim *simulation) lacksReplica(n *node, g raftcore.GroupID) bool {
-	_, ok := n.routerCore.Table().Hosted(g)
+	_, ok := n.routerCore.Table().Replica(g)
 	return !ok
 }
 

@@ -24,7 +24,7 @@ type AccessAdmin struct{ deps *Deps }
 // build callback computes the change from the current state, and runs again if another change
 // commits first. h is this node's replica of the metadata Raft group, and must be the leader.
 func (s *AccessAdmin) commitAccessChange(
-	ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error),
+	ctx context.Context, h *dispatch.ReplicaHandle, build func(*metadata.Access) (*metav1.ChangeAccess, error),
 ) (*metadata.Access, error) {
 	for {
 		before := s.deps.Backend.Table().Meta.Access()
@@ -88,7 +88,7 @@ func runAccessChangeOnLeader[T any](
 	ctx context.Context,
 	s *AccessAdmin,
 	req proto.Message,
-	serveLocally func(context.Context, *dispatch.Hosted) (*T, error),
+	serveLocally func(context.Context, *dispatch.ReplicaHandle) (*T, error),
 ) (*T, error) {
 	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {

@@ -32,7 +32,7 @@ func (s *AccessAdmin) ChangeRules(
 	}
 
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ChangeRulesResponse, error) {
 			add, err := parseACLs(req.GetAdd())
 			if err != nil {
 				return nil, err

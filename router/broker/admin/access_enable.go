@@ -25,7 +25,7 @@ func (s *AccessAdmin) SetAuthorization(
 	}
 
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.SetAuthorizationResponse, error) {
 			if req.First != nil {
 				return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
 			}
@@ -54,7 +54,7 @@ func (s *AccessAdmin) setAuthenticationRequired(
 	ctx context.Context, req *multiraftv1.SetAuthorizationRequest,
 ) (*multiraftv1.SetAuthorizationResponse, error) {
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.SetAuthorizationResponse, error) {
 			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
 				if req.GetAuthenticationRequired() {
 					err = s.checkCanRequireAuthentication(ctx, a)
@@ -91,7 +91,7 @@ func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *meta
 // is given. Each of the cluster's initial nodes may request this; only the first request has an
 // effect.
 func (s *AccessAdmin) bootstrapAuthorization(
-	ctx context.Context, h *dispatch.Hosted, firstUser *multiraftv1.CreateUserRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, firstUser *multiraftv1.CreateUserRequest,
 ) error {
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	*c.Authorization = true

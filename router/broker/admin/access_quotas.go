@@ -36,7 +36,7 @@ func (s *AccessAdmin) AlterQuota(
 	}
 
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterQuotaResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AlterQuotaResponse, error) {
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 				return buildQuotaChange(a, c)
 			})

@@ -29,7 +29,7 @@ func (s *AccessAdmin) CreateUser(
 	}
 
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.CreateUserResponse, error) {
 			rules, err := parseACLs(req.GetRules())
 			if err != nil {
 				return nil, err
@@ -61,7 +61,7 @@ func (s *AccessAdmin) AlterUser(
 	ctx context.Context, req *multiraftv1.AlterUserRequest,
 ) (*multiraftv1.AlterUserResponse, error) {
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AlterUserResponse, error) {
 			if len(req.GetKeys()) == 0 && req.Quota == nil && req.Groups == nil {
 				return nil, reason.InvalidField("keys",
 					"the AlterUser request changes nothing; "+
@@ -124,7 +124,7 @@ func (s *AccessAdmin) DeleteUser(
 	ctx context.Context, req *multiraftv1.DeleteUserRequest,
 ) (*multiraftv1.DeleteUserResponse, error) {
 	return runAccessChangeOnLeader(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DeleteUserResponse, error) {
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 				if _, ok := a.User(req.GetName()); !ok {
 					return nil, errUnknownUser(req.GetName())

@@ -29,15 +29,15 @@ type AppendLimits interface {
 type PartitionLogs interface {
 	// AwaitLinearizable confirms that h is the leader, and waits until its store has every record
 	// that was acknowledged before the call.
-	AwaitLinearizable(ctx context.Context, h *dispatch.Hosted) error
+	AwaitLinearizable(ctx context.Context, h *dispatch.ReplicaHandle) error
 	// WithStoreView calls f with a read view of the store. If f returns a corruption error, it also
 	// notifies the replica.
-	WithStoreView(h *dispatch.Hosted, f func(v store.View, prefix []byte, generation uint64) error) error
+	WithStoreView(h *dispatch.ReplicaHandle, f func(v store.View, prefix []byte, generation uint64) error) error
 	// ProposeAndAwaitStored proposes a partition command and waits until its effect is in the
 	// store.
-	ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command partition.Command) error
+	ProposeAndAwaitStored(ctx context.Context, h *dispatch.ReplicaHandle, command partition.Command) error
 	// DeleteRecords deletes the records before an offset on all replicas.
-	DeleteRecords(ctx context.Context, h *dispatch.Hosted, before raftcore.Offset) error
+	DeleteRecords(ctx context.Context, h *dispatch.ReplicaHandle, before raftcore.Offset) error
 }
 
 // Admin holds the admin operations of a node. Each field covers one area.

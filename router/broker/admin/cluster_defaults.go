@@ -59,7 +59,7 @@ func (s *TopicAdmin) AlterClusterDefaults(
 
 	req = &multiraftv1.AlterClusterDefaultsRequest{Changes: toAPISettings(changes)}
 	_, err = request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterClusterDefaultsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AlterClusterDefaultsResponse, error) {
 			c := &metav1.AlterCluster{Defaults: changes}
 			if metadata.MergeClusterDefaults(nil, changes)[settings.OffsetsTopicEnable] == "true" {
 				// A new cluster creates its coordinators just after it starts to serve.

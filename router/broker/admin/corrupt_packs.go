@@ -45,7 +45,7 @@ func (s *PackAdmin) FindCorruptPack(
 
 	if !req.GetLocal() {
 		return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
-			func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FindCorruptPackResponse, error) {
+			func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.FindCorruptPackResponse, error) {
 				err := s.deps.Logs.AwaitLinearizable(ctx, h)
 				if err != nil {
 					return nil, err
@@ -54,7 +54,7 @@ func (s *PackAdmin) FindCorruptPack(
 			})
 	}
 
-	h, ok := s.deps.Backend.Table().Hosted(g)
+	h, ok := s.deps.Backend.Table().Replica(g)
 	if !ok {
 		return nil, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.deps.Backend.Node())
 	}
@@ -65,7 +65,7 @@ func (s *PackAdmin) FindCorruptPack(
 
 // searchPacks reads up to packsMax packs of a local replica, and stops at the first corrupt one.
 func (s *PackAdmin) searchPacks(
-	h *dispatch.Hosted, from raftcore.Offset, packsMax int,
+	h *dispatch.ReplicaHandle, from raftcore.Offset, packsMax int,
 ) (*multiraftv1.FindCorruptPackResponse, error) {
 	resp := new(multiraftv1.FindCorruptPackResponse)
 	err := s.deps.Logs.WithStoreView(h, func(v store.View, prefix []byte, generation uint64) error {
@@ -131,7 +131,7 @@ func (s *PackAdmin) DropCorruptPack(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (_ *multiraftv1.DropCorruptPackResponse, err error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (_ *multiraftv1.DropCorruptPackResponse, err error) {
 			resp := new(multiraftv1.DropCorruptPackResponse)
 			decided := s.deps.CallTracker.PollUntil(ctx, func() bool {
 				resp.Pack, err = s.tryDrop(ctx, h, req)
@@ -149,7 +149,7 @@ func (s *PackAdmin) DropCorruptPack(
 
 // tryDrop checks and drops the requested pack. It returns nil if the offsets hold no records.
 func (s *PackAdmin) tryDrop(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DropCorruptPackRequest,
 ) (*multiraftv1.CorruptPack, error) {
 	pack, command, err := s.checkLostOnLeader(ctx, h, req)
 	if err == nil && pack != nil {
@@ -173,7 +173,7 @@ func (s *PackAdmin) tryDrop(
 
 // checkLostOnLeader calls prepareDrop on a state that includes all committed commands.
 func (s *PackAdmin) checkLostOnLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DropCorruptPackRequest,
 ) (pack *multiraftv1.CorruptPack, command *partition.Command, err error) {
 	err = s.deps.Logs.AwaitLinearizable(ctx, h)
 	if err != nil {
@@ -241,7 +241,8 @@ func prepareDrop(
 // checkLostOnPeers returns an error unless every other replica confirms that it cannot supply the
 // records of the pack.
 func (s *PackAdmin) checkLostOnPeers(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest, pack *multiraftv1.CorruptPack,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DropCorruptPackRequest,
+	pack *multiraftv1.CorruptPack,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()

@@ -58,7 +58,7 @@ func (s *NodeAdmin) RegisterNode(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_RegisterNode{
 					RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()},
@@ -147,7 +147,7 @@ func (s *NodeAdmin) JoinNode(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.JoinNodeResponse, error) {
 			return s.handleJoinAsLeader(ctx, h, req)
 		})
 }
@@ -163,7 +163,7 @@ func nodeFromJoinRequest(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 }
 
 func (s *NodeAdmin) handleJoinAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.JoinNodeRequest,
 ) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.deps.Backend.Table().Meta.Node(s.deps.Backend.Node()); !ok {
 		return nil, reason.Errorf(reason.NoLeader,
@@ -217,7 +217,7 @@ func (s *NodeAdmin) handleJoinAsLeader(
 // persistMetadataVoters stores the metadata Raft group's current voters in the cluster metadata,
 // unless they are already stored. Call it before adding or removing a node. The placement
 // controller also stores them, but may not have run yet.
-func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
+func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.ReplicaHandle) error {
 	if _, ok := s.deps.Backend.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
 	}

@@ -109,7 +109,7 @@ func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftc
 
 // metadataStatus returns the status of the local metadata replica, which is empty until it opens.
 func metadataStatus(t *dispatch.Table) *actors.Status {
-	if h, ok := t.Hosted(raftcore.MetadataGroup); ok && h.Status.Load() != nil {
+	if h, ok := t.Replica(raftcore.MetadataGroup); ok && h.Status.Load() != nil {
 		return h.Status.Load()
 	}
 	return new(actors.Status)

@@ -32,7 +32,7 @@ func (s *NodeAdmin) DemoteNode(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DemoteNodeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DemoteNodeResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, metadata.NewSetDemotionCommand(id, want, false))
 			if err != nil {
 				return nil, err

@@ -29,13 +29,13 @@ func (s *NodeAdmin) DrainNode(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DrainNodeResponse, error) {
 			return s.drainNodeAsLeader(ctx, h, req)
 		})
 }
 
 func (s *NodeAdmin) drainNodeAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DrainNodeRequest,
 ) (*multiraftv1.DrainNodeResponse, error) {
 	want := metav1.NodeState_NODE_STATE_DRAINING
 	if req.GetCancel() {

@@ -14,7 +14,7 @@ import (
 
 // removeNodeAsLeader checks and proposes one removal at a time. Two removals that are each safe can
 // together cost the metadata Raft group its quorum.
-func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, c *metav1.RemoveNode) error {
+func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.ReplicaHandle, c *metav1.RemoveNode) error {
 	select {
 	case s.removalSlot <- struct{}{}:
 		defer func() { <-s.removalSlot }()
@@ -54,7 +54,7 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, 
 
 // awaitEarlierCommands waits until the metadata replica h has applied its whole log, and confirms
 // that h still leads. The log may hold a removal from an earlier leader or from a canceled call.
-func (s *NodeAdmin) awaitEarlierCommands(ctx context.Context, h *dispatch.Hosted) error {
+func (s *NodeAdmin) awaitEarlierCommands(ctx context.Context, h *dispatch.ReplicaHandle) error {
 	before := h.Status.Load()
 	applied := s.deps.CallTracker.PollUntil(ctx, func() bool {
 		st := h.Status.Load()
@@ -83,7 +83,7 @@ func (s *NodeAdmin) RemoveNode(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.RemoveNodeResponse, error) {
 			c := &metav1.RemoveNode{NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}
 			return &multiraftv1.RemoveNodeResponse{}, s.removeNodeAsLeader(ctx, h, c)
 		})

@@ -38,7 +38,7 @@ func (s *PlacementAdmin) TransferLeader(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, mapIncompleteTransfer(err)
 		})
@@ -73,7 +73,7 @@ const eligibleLeaderWaitMax = 2 * time.Second
 // follower has restarted or caught up. Also, two late heartbeats are enough to make a node look
 // unresponsive.
 func (s *PlacementAdmin) transferLeaderWhenEligible(
-	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+	ctx context.Context, h *dispatch.ReplicaHandle, to raftcore.NodeID,
 ) (leader raftcore.NodeID, err error) {
 	wait := eligibleLeaderWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
@@ -93,7 +93,7 @@ func (s *PlacementAdmin) transferLeaderWhenEligible(
 }
 
 func (s *PlacementAdmin) transferLocalLeadership(
-	ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID,
+	ctx context.Context, h *dispatch.ReplicaHandle, to raftcore.NodeID,
 ) (raftcore.NodeID, error) {
 	if to == s.deps.Backend.Node() {
 		audit.SetChangedNothing(ctx, true)

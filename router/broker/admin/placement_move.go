@@ -41,13 +41,13 @@ func (s *PlacementAdmin) MovePartition(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.MovePartitionResponse, error) {
 			return s.movePartitionAsLeader(ctx, h, req)
 		})
 }
 
 func (s *PlacementAdmin) movePartitionAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.MovePartitionRequest,
 ) (*multiraftv1.MovePartitionResponse, error) {
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *PlacementAdmin) buildCancelMoveCommand(g raftcore.GroupID) *metav1.SetT
 }
 
 func (s *PlacementAdmin) proposeTargetReplicas(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget,
 ) (id uint64, err error) {
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 

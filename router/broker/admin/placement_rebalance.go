@@ -116,7 +116,7 @@ func runRebalancingRequest[T any](
 	ctx context.Context,
 	s *PlacementAdmin,
 	req proto.Message,
-	change func(context.Context, *dispatch.Hosted) (*T, error),
+	change func(context.Context, *dispatch.ReplicaHandle) (*T, error),
 ) (*T, error) {
 	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
@@ -132,7 +132,7 @@ func (s *PlacementAdmin) SetRebalancing(
 	ctx context.Context, req *multiraftv1.SetRebalancingRequest,
 ) (*multiraftv1.SetRebalancingResponse, error) {
 	return runRebalancingRequest(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.SetRebalancingResponse, error) {
 			c := &metav1.SetRebalancing{Enabled: req.GetEnabled(), SpreadTopics: req.GetSpreadTopics()}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_SetRebalancing{SetRebalancing: c},
@@ -153,7 +153,7 @@ func (s *PlacementAdmin) UnpinPartitions(
 	ctx context.Context, req *multiraftv1.UnpinPartitionsRequest,
 ) (*multiraftv1.UnpinPartitionsResponse, error) {
 	return runRebalancingRequest(ctx, s, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.UnpinPartitionsResponse, error) {
 			g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 			if err != nil {
 				return nil, err

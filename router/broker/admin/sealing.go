@@ -22,7 +22,7 @@ func (s *NodeAdmin) SetSealing(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetSealingResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.SetSealingResponse, error) {
 			c := &metav1.AlterCluster{SealingPaused: new(req.GetPaused())}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h,
 				&metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: c}})

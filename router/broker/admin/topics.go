@@ -49,13 +49,13 @@ func (s *TopicAdmin) CreateTopic(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) createTopicAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.CreateTopicRequest,
 ) (*multiraftv1.CreateTopicResponse, error) {
 	var mirror *metav1.Mirror
 	if req.GetMirror() != nil {
@@ -177,7 +177,7 @@ func (s *TopicAdmin) ListTopics(
 
 	if req.GetRequireLeader() {
 		return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-			func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTopicsResponse, error) {
+			func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.ListTopicsResponse, error) {
 				if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 					return nil, err
 				}
@@ -229,13 +229,13 @@ func (s *TopicAdmin) AddPartitions(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) addPartitionsAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.AddPartitionsRequest,
 ) (*multiraftv1.AddPartitionsResponse, error) {
 	id, err := topicIDOf(s.deps.Backend.Table(), req)
 	if err != nil {

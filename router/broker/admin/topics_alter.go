@@ -101,13 +101,13 @@ func (s *TopicAdmin) AlterTopic(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) alterTopicAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.AlterTopicRequest,
 ) (*multiraftv1.AlterTopicResponse, error) {
 	id, err := topicIDOf(s.deps.Backend.Table(), req)
 	if err != nil {

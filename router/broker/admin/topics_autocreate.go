@@ -39,7 +39,7 @@ func (s *TopicAdmin) BlockAutoCreate(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.BlockAutoCreateResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}},
 			})
@@ -76,7 +76,7 @@ func (s *TopicAdmin) UnblockAutoCreate(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
 			o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c},

@@ -30,13 +30,13 @@ func (s *TopicAdmin) DeleteTopic(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteTopicAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) deleteTopicAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DeleteTopicRequest,
 ) (*multiraftv1.DeleteTopicResponse, error) {
 	meta := s.deps.Backend.Table().Meta
 	id, err := topicIDOf(s.deps.Backend.Table(), req)
@@ -99,13 +99,13 @@ func (s *TopicAdmin) UndeleteTopic(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteTopicAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) undeleteTopicAsLeader(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.UndeleteTopicRequest,
 ) (*multiraftv1.UndeleteTopicResponse, error) {
 	table := s.deps.Backend.Table()
 	id, err := deletedTopicID(table, req)
@@ -229,7 +229,7 @@ func (s *TopicAdmin) KeepDeletedTopics(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}},
 			})

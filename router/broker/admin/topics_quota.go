@@ -16,7 +16,7 @@ import (
 // caller's controller_mutation_rate. Only the metadata leader charges that quota, so it holds for the
 // whole cluster.
 func (s *TopicAdmin) proposeMutation(
-	ctx context.Context, h *dispatch.Hosted, partitions int, c *metav1.Command,
+	ctx context.Context, h *dispatch.ReplicaHandle, partitions int, c *metav1.Command,
 ) (raftcore.Outcome, error) {
 	if partitions <= 0 || partitions > metadata.PartitionsMax { // the command changes nothing
 		return s.deps.Proposer.ProposeCommand(ctx, h, c)

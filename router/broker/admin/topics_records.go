@@ -44,7 +44,7 @@ func (s *TopicAdmin) DeleteRecords(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteRecordsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DeleteRecordsResponse, error) {
 			audit.SetChangedNothing(ctx, true) // unless Logs.DeleteRecords proposes a truncation
 			err := s.deps.Logs.DeleteRecords(ctx, h, raftcore.Offset(req.GetBeforeOffset()))
 			return new(multiraftv1.DeleteRecordsResponse), err

@@ -23,7 +23,7 @@ func (s *NodeAdmin) FinalizeUpgrade(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeUpgradeAsLeader(ctx, h)
 			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
 		})
@@ -32,7 +32,7 @@ func (s *NodeAdmin) FinalizeUpgrade(
 var errBuildNotReported = reason.Errorf(reason.UpgradeIncomplete,
 	"cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
 
-func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
+func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.ReplicaHandle) (raftcore.Version, error) {
 	// If all nodes have just restarted, the metadata still shows their earlier builds, and no upgrade.
 	isRegistered := s.deps.CallTracker.PollUntil(ctx, func() bool {
 		self, _ := s.deps.Backend.Table().Meta.Node(s.deps.Backend.Node())

@@ -24,7 +24,7 @@ func (s *ConsumerGroups) CopyOffsets(
 	}
 
 	return mirrors.ServeAtLeader(ctx, s.deps, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CopyOffsetsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.CopyOffsetsResponse, error) {
 			if err := s.checkNoQueue(req.GetGroup()); err != nil {
 				return nil, err
 			}

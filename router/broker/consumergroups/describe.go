@@ -40,13 +40,13 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsCoordinator(ctx, h, req)
 		})
 }
 
 func (s *ConsumerGroups) describeAsCoordinator(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DescribeConsumerGroupRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DescribeConsumerGroupRequest,
 ) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	group := req.GetGroup()
 	d, err := callCoordinator(ctx, s.deps, h,

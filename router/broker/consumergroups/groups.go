@@ -87,7 +87,7 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(
 		raftcore.GroupID(s.deps.Backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()),
 		request.ConnLostSafeToRetry,
 		&multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ListConsumerGroupsResponse, error) {
 			all, err := callCoordinator(ctx, s.deps, h,
 				func(reply func([]coordinator.GroupDescription, error)) coordinator.Request {
 					return &coordinator.ListGroupsRequest{Reply: reply}
@@ -238,7 +238,7 @@ func (s *ConsumerGroups) runAtCoordinator(
 
 	type none = struct{}
 	_, err = request.RouteToLeaderAndAudit(ctx, s.deps.Routes, g, req,
-		func(ctx context.Context, h *dispatch.Hosted) (none, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (none, error) {
 			return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
 				return newRequest(func(err error) { reply(none{}, err) })
 			})
@@ -249,8 +249,8 @@ func (s *ConsumerGroups) runAtCoordinator(
 }
 
 // ledReplica returns the local replica of g, if its published status is that of a leader.
-func ledReplica(table *dispatch.Table, g raftcore.GroupID) (*dispatch.Hosted, bool) {
-	h, ok := table.Hosted(g)
+func ledReplica(table *dispatch.Table, g raftcore.GroupID) (*dispatch.ReplicaHandle, bool) {
+	h, ok := table.Replica(g)
 	if !ok {
 		return nil, false
 	}
@@ -263,7 +263,7 @@ func ledReplica(table *dispatch.Table, g raftcore.GroupID) (*dispatch.Hosted, bo
 func callCoordinator[T any](
 	ctx context.Context,
 	s *request.Deps,
-	h *dispatch.Hosted,
+	h *dispatch.ReplicaHandle,
 	newRequest func(reply func(T, error)) coordinator.Request,
 ) (T, error) {
 	v, err := request.CallReplica(ctx, s, h.Group, func(reply func(T, error)) actors.Request {

@@ -49,7 +49,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.handleHeartbeatAsCoordinator(ctx, h, req)
 		})
 }
@@ -73,7 +73,7 @@ func validateHeartbeatRequest(req *multiraftv1.ConsumerHeartbeatRequest) error {
 }
 
 func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
-	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest,
+	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.ConsumerHeartbeatRequest,
 ) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	reads := []coordinator.Partition{}
 	for _, t := range req.GetReads() {
@@ -179,7 +179,7 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 // second result lists the partitions whose offsets an open transaction may still change. The caller
 // must not give those partitions to the member yet.
 func (s *ConsumerGroups) fetchStableOffsets(
-	ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition,
+	ctx context.Context, h *dispatch.ReplicaHandle, group, memberID string, partitions []coordinator.Partition,
 ) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
 		return nil, nil, nil

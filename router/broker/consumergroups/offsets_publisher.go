@@ -83,14 +83,14 @@ func (p *Publisher) Run(ctx context.Context) {
 }
 
 // ledCoordinators returns the coordinators that this node leads, by their partitions of the offsets topic.
-func (p *Publisher) ledCoordinators() map[offsetsPartition]*dispatch.Hosted {
+func (p *Publisher) ledCoordinators() map[offsetsPartition]*dispatch.ReplicaHandle {
 	table := p.deps.Backend.Table()
 	topic := table.Meta.OffsetsTopic()
 	if topic == nil {
 		return nil
 	}
 
-	led := map[offsetsPartition]*dispatch.Hosted{}
+	led := map[offsetsPartition]*dispatch.ReplicaHandle{}
 	for i, c := range table.Meta.Coordinators().GetPartitions() {
 		if h, ok := ledReplica(table, raftcore.GroupID(c.GetGroupId())); ok {
 			led[offsetsPartition{topic.GetTopicId(), uint32(i)}] = h
@@ -99,7 +99,7 @@ func (p *Publisher) ledCoordinators() map[offsetsPartition]*dispatch.Hosted {
 	return led
 }
 
-func (p *Publisher) runWriter(ctx context.Context, at offsetsPartition, h *dispatch.Hosted) {
+func (p *Publisher) runWriter(ctx context.Context, at offsetsPartition, h *dispatch.ReplicaHandle) {
 	defer p.recordResult(at, time.Time{}, nil)
 
 	w := &offsetsWriter{

@@ -123,7 +123,7 @@ type replicaProposalList struct {
 
 // replicaProposalListOf returns the in-flight proposal tracker of a local replica, creating it on
 // first use.
-func replicaProposalListOf(h *dispatch.Hosted) *replicaProposalList {
+func replicaProposalListOf(h *dispatch.ReplicaHandle) *replicaProposalList {
 	if l, ok := h.Admission.Load().(*replicaProposalList); ok {
 		return l
 	}
@@ -132,7 +132,7 @@ func replicaProposalListOf(h *dispatch.Hosted) *replicaProposalList {
 }
 
 // ReplicaIsIdle reports whether a replica has no proposals in flight.
-func ReplicaIsIdle(h *dispatch.Hosted) bool {
+func ReplicaIsIdle(h *dispatch.ReplicaHandle) bool {
 	l := replicaProposalListOf(h)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,7 +187,7 @@ func (l *replicaProposalList) admittedBefore(t time.Time) []*Proposal {
 type Proposal struct {
 	Msg            actors.Propose
 	ResultReceiver ResultReceiver
-	Replica        *dispatch.Hosted // nil if the append is forwarded to another node
+	Replica        *dispatch.ReplicaHandle // nil if the append is forwarded to another node
 	NodeAdmission  *Admission
 	Bytes          int64
 	largeBytes     int64 // the real size of a large append, once Admit has replaced Bytes

@@ -12,8 +12,8 @@ import (
 func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	const partitionBytesMax, nodeBytesMax = 1000, 3000
 	node := NewAdmission(Config{PartitionInFlightBytesMax: partitionBytesMax, NodeInFlightBytesMax: nodeBytesMax})
-	h := &dispatch.Hosted{}
-	admit := func(h *dispatch.Hosted, bytes int64) (*Proposal, error) {
+	h := &dispatch.ReplicaHandle{}
+	admit := func(h *dispatch.ReplicaHandle, bytes int64) (*Proposal, error) {
 		p := &Proposal{Replica: h, NodeAdmission: node, Bytes: bytes, ResultReceiver: make(ResultChan, 1)}
 		return p, p.Admit(time.Now())
 	}
@@ -27,7 +27,7 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	_, err = admit(nil, nodeBytesMax)
 	checkErrorReason(t, err, reason.Overloaded)
 
-	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
+	other, err := admit(&dispatch.ReplicaHandle{}, partitionBytesMax)
 	must(t, err)
 	replicaProposalListOf(h).proposals.Store(partitionInFlightAppendsMax)
 	_, err = admit(h, 0)

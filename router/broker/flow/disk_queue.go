@@ -193,7 +193,7 @@ func (q *diskBackpressureQueue) findExpiredProposals(admittedBefore time.Time) (
 		return nil
 	}
 
-	expired := map[*dispatch.Hosted]bool{}
+	expired := map[*dispatch.ReplicaHandle]bool{}
 	for _, p := range q.queuedProposals {
 		expired[p.Replica] = expired[p.Replica] || p.admittedAt.Before(admittedBefore)
 		if expired[p.Replica] {

@@ -89,7 +89,7 @@ func newQueueFixture(t *testing.T) *queueFixture {
 
 // admitAndSend admits and sends one append of the given size for each name. The name is the
 // payload.
-func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...string) (ps []*Proposal) {
+func (q *queueFixture) admitAndSend(h *dispatch.ReplicaHandle, bytes int64, names ...string) (ps []*Proposal) {
 	q.fakeDispatcher.t.Helper()
 	for _, name := range names {
 		p := &Proposal{
@@ -122,7 +122,7 @@ func (q *queueFixture) checkQueueEmpty() {
 
 func TestDiskQueuePreservesOrder(t *testing.T) {
 	q := newQueueFixture(t)
-	h := &dispatch.Hosted{}
+	h := &dispatch.ReplicaHandle{}
 	const third = dispatchWindowBytesMin / 3
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
@@ -145,7 +145,7 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 
 func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 	q := newQueueFixture(t)
-	h := &dispatch.Hosted{}
+	h := &dispatch.ReplicaHandle{}
 	q.fakeDispatcher.logBytesPerSecond = 4 * 3 * dispatchWindowBytesMin
 	q.admitAndSend(h, dispatchWindowBytesMin, "a", "b")
 	q.admitAndSend(h, dispatchWindowBytesMin, "c")
@@ -157,7 +157,7 @@ func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 
 func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	q := newQueueFixture(t)
-	h := &dispatch.Hosted{}
+	h := &dispatch.ReplicaHandle{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	given := q.admitAndSend(h, 1, "b", "c", "d")
 
@@ -173,8 +173,8 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 
 func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 	q := newQueueFixture(t)
-	one := &dispatch.Hosted{}
-	other := &dispatch.Hosted{}
+	one := &dispatch.ReplicaHandle{}
+	other := &dispatch.ReplicaHandle{}
 	q.admitAndSend(one, dispatchWindowBytesMin, "a")
 	q.admitAndSend(one, 1, "b")
 	q.now = q.now.Add(time.Second)
@@ -196,7 +196,7 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 
 func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	q := newQueueFixture(t)
-	h := &dispatch.Hosted{}
+	h := &dispatch.ReplicaHandle{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	var names []string
 	for i := range 1000 {
@@ -218,13 +218,13 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 // An append that waits for its transaction coordinator does not delay other partitions' appends.
 func TestCoordinatorWaitDoesNotBlockDiskQueue(t *testing.T) {
 	q := newQueueFixture(t)
-	waiting := q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "transactional")[0]
-	q.admitAndSend(&dispatch.Hosted{}, 1, "a")
+	waiting := q.admitAndSend(&dispatch.ReplicaHandle{}, dispatchWindowBytesMin, "transactional")[0]
+	q.admitAndSend(&dispatch.ReplicaHandle{}, 1, "a")
 	q.fakeDispatcher.checkPendingPayloads("transactional")
 	must(t, waiting.BeginCoordinatorWait())
 	q.fakeDispatcher.checkPendingPayloads("transactional a")
 	waiting.EndCoordinatorWait()
-	q.admitAndSend(&dispatch.Hosted{}, 1, "b")
+	q.admitAndSend(&dispatch.ReplicaHandle{}, 1, "b")
 	q.fakeDispatcher.checkPendingPayloads("transactional a")
 	q.fakeDispatcher.completeOldest(3)
 	q.checkQueueEmpty()
@@ -232,7 +232,7 @@ func TestCoordinatorWaitDoesNotBlockDiskQueue(t *testing.T) {
 
 func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 	q := newQueueFixture(t)
-	send := func() *Proposal { return q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "a")[0] }
+	send := func() *Proposal { return q.admitAndSend(&dispatch.ReplicaHandle{}, dispatchWindowBytesMin, "a")[0] }
 	const fitting = nodeInFlightBytesDefault / coordinatorWaitBytesDivisor / dispatchWindowBytesMin
 	var last *Proposal
 	for range fitting {

@@ -12,7 +12,7 @@ import (
 // admitWithQuotaDelays admits one append for each letter in names. Append i has a quota delay of
 // seconds[i] seconds.
 func (q *queueFixture) admitWithQuotaDelays(names string, seconds ...int) (ps []*Proposal) {
-	h := &dispatch.Hosted{}
+	h := &dispatch.ReplicaHandle{}
 	for i, s := range seconds {
 		p := &Proposal{
 			Replica:        h,

@@ -59,11 +59,11 @@ func (a *Admission) AbandonAllProposals() {
 
 // proposalListsByReplica returns the local replicas that have proposals in flight, with those
 // proposals.
-func (a *Admission) proposalListsByReplica() map[*dispatch.Hosted]*replicaProposalList {
-	busy := map[*dispatch.Hosted]*replicaProposalList{}
+func (a *Admission) proposalListsByReplica() map[*dispatch.ReplicaHandle]*replicaProposalList {
+	busy := map[*dispatch.ReplicaHandle]*replicaProposalList{}
 	t := a.dispatcher.Table()
 	for _, g := range t.Groups() {
-		h, _ := t.Hosted(g)
+		h, _ := t.Replica(g)
 		if l, ok := h.Admission.Load().(*replicaProposalList); ok && l.proposals.Load() > 0 {
 			busy[h] = l
 		}

@@ -146,7 +146,7 @@ func DiskSpaceToAPI(l actors.SpaceLevel) multiraftv1.DiskSpace { return diskSpac
 // LocalReplicaStatus returns the status of the local replica of g, or nil if there is none or it is
 // still opening.
 func (s *Collector) LocalReplicaStatus(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
-	h, ok := t.Hosted(g)
+	h, ok := t.Replica(g)
 	if !ok {
 		return nil
 	}
@@ -334,7 +334,7 @@ type Standing struct {
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
 // replica is running. It does not query other nodes.
 func (s *Collector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
-	h, ok := s.backend.Table().Hosted(g)
+	h, ok := s.backend.Table().Replica(g)
 	if !ok {
 		return Standing{}, false
 	}

@@ -21,7 +21,7 @@ func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 
 // TransferReason returns why the leader of g has last changed, or ReasonUnknown after an ordinary election.
 func (s *StatusReporter) TransferReason(g raftcore.GroupID) leadership.Reason {
-	if h, ok := s.deps.Backend.Table().Hosted(g); ok {
+	if h, ok := s.deps.Backend.Table().Replica(g); ok {
 		if st := h.Status.Load(); st != nil {
 			return h.Status.TransferReason(st.Term)
 		}
@@ -32,7 +32,7 @@ func (s *StatusReporter) TransferReason(g raftcore.GroupID) leadership.Reason {
 // OldestTransaction returns the open transaction that holds back the last stable offset of the local
 // replica of g, or nil if there is none.
 func (s *StatusReporter) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
-	if h, ok := s.deps.Backend.Table().Hosted(g); ok {
+	if h, ok := s.deps.Backend.Table().Replica(g); ok {
 		if st := h.Status.Load(); st != nil {
 			return oldestTransactionToAPI(st)
 		}

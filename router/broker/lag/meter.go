@@ -65,7 +65,7 @@ type lagQueryEvaluator struct {
 
 func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
 	a := &multiraftv1.LagAnswer{}
-	h, ok := m.routingTable.Hosted(raftcore.GroupID(q.GetGroupId()))
+	h, ok := m.routingTable.Replica(raftcore.GroupID(q.GetGroupId()))
 	if !ok {
 		return a, nil
 	}
@@ -114,7 +114,8 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 //   - Next: the offset of the next record that a consumer would receive.
 //   - TimeMs: the append time of that record.
 func (m *lagQueryEvaluator) measureLagFromOffset(
-	h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer,
+	h *dispatch.ReplicaHandle, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion,
+	a *multiraftv1.LagAnswer,
 ) error {
 	// Assume that the consumer group uses read_committed. The exception is a position past the last
 	// stable offset, which only read_uncommitted can reach.

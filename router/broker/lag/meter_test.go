@@ -39,7 +39,8 @@ func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 		partitions: map[raftcore.GroupID]*storedPartition{},
 	}
 	a := new(multiraftv1.LagAnswer)
-	if err := m.measureLagFromOffset(&dispatch.Hosted{Group: group}, &actors.Status{LastStable: 1, HighWatermark: 1}, 0,
+	if err := m.measureLagFromOffset(&dispatch.ReplicaHandle{Group: group},
+		&actors.Status{LastStable: 1, HighWatermark: 1}, 0,
 		new(multiraftv1.LagQuestion), a); a.GetTimeMs() != 0 || a.GetEnd() != 1 || err != nil {
 		t.Errorf("measureLagFromOffset() on corrupt data = %v, %v, want end 1, no time and no error", a, err)
 	}

@@ -18,7 +18,7 @@ type replicaConsumerActivity struct {
 	skippableOffsets skippableOffsetRange
 }
 
-func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
+func consumerActivityOf(h *dispatch.ReplicaHandle) *replicaConsumerActivity {
 	if r, ok := h.Readers.Load().(*replicaConsumerActivity); ok {
 		return r
 	}
@@ -30,7 +30,7 @@ func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
 // and session may be nil. Later requests in the fetch session count as fetches at the same offset,
 // until LeaveFetchSession is called.
 func RecordFetch(
-	h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset,
+	h *dispatch.ReplicaHandle, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset,
 ) {
 	r := consumerActivityOf(h)
 	now := time.Now()
@@ -40,12 +40,12 @@ func RecordFetch(
 }
 
 // LeaveFetchSession records that a fetch session no longer fetches from a replica.
-func LeaveFetchSession(h *dispatch.Hosted, session *SessionActivity) {
+func LeaveFetchSession(h *dispatch.ReplicaHandle, session *SessionActivity) {
 	consumerActivityOf(h).fetches.leaveSession(session)
 }
 
 // RecordTracedAppend remembers an append that was sampled for tracing, so that its trace can
 // continue when the records are fetched and committed. It does nothing if span is nil.
-func RecordTracedAppend(h *dispatch.Hosted, span *trace.Span, receipt *multiraftv1.Receipt) {
+func RecordTracedAppend(h *dispatch.ReplicaHandle, span *trace.Span, receipt *multiraftv1.Receipt) {
 	consumerActivityOf(h).tracedAppends.add(span, receipt, time.Now())
 }

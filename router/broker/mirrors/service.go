@@ -16,7 +16,7 @@ import (
 
 // PartitionLogs gives access to the partitions that this node leads.
 type PartitionLogs interface {
-	DeleteRecords(ctx context.Context, h *dispatch.Hosted, before raftcore.Offset) error
+	DeleteRecords(ctx context.Context, h *dispatch.ReplicaHandle, before raftcore.Offset) error
 }
 
 // Service implements MirrorService, except for CopyOffsets.
@@ -32,7 +32,7 @@ func New(d *request.Deps, logs PartitionLogs) *Service { return &Service{deps: d
 // ServeAtLeader registers a call of MirrorService, and then works like request.RunAtLeader.
 func ServeAtLeader[T any](
 	ctx context.Context, d *request.Deps, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
-	serve func(context.Context, *dispatch.Hosted) (*T, error),
+	serve func(context.Context, *dispatch.ReplicaHandle) (*T, error),
 ) (*T, error) {
 	ctx, endCall, err := request.BeginCall(ctx, d.CallTracker)
 	if err != nil {
@@ -46,7 +46,7 @@ func ServeAtLeader[T any](
 // proposeAtLeader serves a request that consists of one metadata command and has an empty response.
 func proposeAtLeader[T any](ctx context.Context, d *request.Deps, req proto.Message, c *metav1.Command) (*T, error) {
 	return ServeAtLeader(ctx, d, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*T, error) {
 			_, err := d.Proposer.ProposeCommand(ctx, h, c)
 			return new(T), err
 		})
@@ -119,7 +119,7 @@ func (s *Service) AdvanceLogStart(
 	}
 
 	return ServeAtLeader(ctx, s.deps, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AdvanceLogStartResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AdvanceLogStartResponse, error) {
 			if _, err := s.deps.Backend.Table().Meta.FollowingTopic(req.GetTopicId()); err != nil {
 				return nil, err
 			}

@@ -50,7 +50,7 @@ func (s *Service) ReportMirrors(
 	}
 
 	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-		func(context.Context, *dispatch.Hosted) (*multiraftv1.ReportMirrorsResponse, error) {
+		func(context.Context, *dispatch.ReplicaHandle) (*multiraftv1.ReportMirrorsResponse, error) {
 			err := s.reports.add(req, s.deps.Backend.Table().Meta, time.Now())
 			return new(multiraftv1.ReportMirrorsResponse), err
 		})
@@ -61,7 +61,7 @@ func (s *Service) ListMirrors(
 	ctx context.Context, req *multiraftv1.ListMirrorsRequest,
 ) (*multiraftv1.ListMirrorsResponse, error) {
 	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListMirrorsResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.ListMirrorsResponse, error) {
 			if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 				return nil, err
 			}

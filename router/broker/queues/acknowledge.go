@@ -98,7 +98,7 @@ func (s *Service) acknowledge(
 
 	p := Partition{receipt.TopicID, int32(receipt.Partition)}
 	return runAtLeader(ctx, s, req, p, request.ConnLostOutcomeUnknown,
-		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.AcknowledgeResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle, t *target) (*multiraftv1.AcknowledgeResponse, error) {
 			// The queue may have been deleted and created again since the receipt was verified.
 			if !bytes.Equal(t.group.ReceiptKey(p.TopicID), group.ReceiptKey(p.TopicID)) {
 				return nil, translateRejection(share.ErrReceiptForged)

@@ -44,7 +44,7 @@ func (s *Admin) meta() *metadata.State { return s.deps.Backend.Table().Meta }
 // which is nil if there is none, shows the change.
 func changeQueue[T any](
 	ctx context.Context, s *Admin, req queueRequest,
-	serve func(context.Context, *dispatch.Hosted) (*T, error), showsChange func(*metadata.ShareGroup) bool,
+	serve func(context.Context, *dispatch.ReplicaHandle) (*T, error), showsChange func(*metadata.ShareGroup) bool,
 ) (*T, error) {
 	ctx, endCall, err := request.BeginCall(ctx, s.deps.CallTracker)
 	if err != nil {
@@ -74,7 +74,7 @@ func changeQueue[T any](
 
 // propose commits a share group command, and returns the resulting group.
 func (s *Admin) propose(
-	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
+	ctx context.Context, h *dispatch.ReplicaHandle, c *metav1.Command,
 ) (g *metadata.ShareGroup, hasChanged bool, err error) {
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, c)
 	if err != nil {

@@ -22,7 +22,7 @@ func (s *Admin) CreateQueue(
 		Group: req.GetGroup(), AddTopics: req.GetTopics(), Settings: req.GetSettings(), Create: true,
 	}}
 
-	serve := func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateQueueResponse, error) {
+	serve := func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.CreateQueueResponse, error) {
 		queue, hasChanged, err := s.alter(ctx, h, a)
 		return &multiraftv1.CreateQueueResponse{Queue: queue, Created: hasChanged}, err
 	}
@@ -35,7 +35,7 @@ func (s *Admin) AlterQueue(
 ) (*multiraftv1.AlterQueueResponse, error) {
 	a := alteration{AlterQueueRequest: req}
 
-	serve := func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterQueueResponse, error) {
+	serve := func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.AlterQueueResponse, error) {
 		queue, _, err := s.alter(ctx, h, a)
 		return &multiraftv1.AlterQueueResponse{Queue: queue}, err
 	}
@@ -50,7 +50,7 @@ func (s *Admin) SubscribeQueue(
 		Group: req.GetGroup(), AddTopics: req.GetTopics(), Create: true,
 	}}
 
-	serve := func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SubscribeQueueResponse, error) {
+	serve := func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.SubscribeQueueResponse, error) {
 		if len(req.GetTopics()) == 0 { // otherwise alter checks the name
 			if err := s.checkNoConsumerGroup(ctx, req.GetGroup()); err != nil {
 				return nil, err
@@ -71,7 +71,7 @@ type alteration struct {
 }
 
 func (s *Admin) alter(
-	ctx context.Context, h *dispatch.Hosted, a alteration,
+	ctx context.Context, h *dispatch.ReplicaHandle, a alteration,
 ) (queue *multiraftv1.Queue, hasChanged bool, err error) {
 	table := s.deps.Backend.Table()
 	c, err := s.newAlterCommand(ctx, table, a)
@@ -193,7 +193,7 @@ func (a alteration) applyToSettings(g *metadata.ShareGroup) map[string]string {
 func (s *Admin) DeleteQueue(
 	ctx context.Context, req *multiraftv1.DeleteQueueRequest,
 ) (*multiraftv1.DeleteQueueResponse, error) {
-	serve := func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteQueueResponse, error) {
+	serve := func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.DeleteQueueResponse, error) {
 		c := &metav1.DeleteShareGroup{Name: req.GetGroup()}
 		_, _, err := s.propose(ctx, h, &metav1.Command{Command: &metav1.Command_DeleteShareGroup{DeleteShareGroup: c}})
 		return new(multiraftv1.DeleteQueueResponse), err

@@ -61,7 +61,7 @@ func (s *Admin) DescribeQueue(
 
 	// The queue may be newer than this node's metadata.
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeQueueResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.DescribeQueueResponse, error) {
 			return s.describe(ctx, req.GetGroup())
 		})
 }
@@ -167,7 +167,7 @@ func (s *Admin) LocalReport() health.QueueReport {
 			Group:          g,
 			Retention:      dispatch.RetentionPolicyOf(t),
 		}
-		h, isHosted := table.Hosted(raftcore.GroupID(t.GetPartitions()[state.GetPartition()].GetGroupId()))
+		h, isHosted := table.Replica(raftcore.GroupID(t.GetPartitions()[state.GetPartition()].GetGroupId()))
 		if isHosted && h.Status.Load() != nil {
 			p.LogBytes = h.Status.Load().Bytes
 		}

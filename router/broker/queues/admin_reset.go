@@ -18,7 +18,7 @@ import (
 func (s *Admin) ResetQueue(
 	ctx context.Context, req *multiraftv1.ResetQueueRequest,
 ) (*multiraftv1.ResetQueueResponse, error) {
-	serve := func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ResetQueueResponse, error) {
+	serve := func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ResetQueueResponse, error) {
 		c, err := s.newResetCommand(ctx, req)
 		if err != nil {
 			return nil, err

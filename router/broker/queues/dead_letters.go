@@ -40,7 +40,7 @@ type deadLetterWriter struct {
 
 	service *Service
 	target  *target
-	replica *dispatch.Hosted
+	replica *dispatch.ReplicaHandle
 	refused refusedRecords
 
 	topic   *metav1.Topic

@@ -257,13 +257,15 @@ func (f *fetcher) watchFollower(table *dispatch.Table, q *localQueue, t *target,
 		return notLeader
 	}
 
-	if h, ok := table.Hosted(t.raftGroup); ok && f.Wait > 0 {
+	if h, ok := table.Replica(t.raftGroup); ok && f.Wait > 0 {
 		h.Status.WatchShareGroups(&q.partition(h).locks)
 	}
 	return nil
 }
 
-func (f *fetcher) readAndSettle(ctx context.Context, h *dispatch.Hosted, t *target, res *share.Reservation) error {
+func (f *fetcher) readAndSettle(
+	ctx context.Context, h *dispatch.ReplicaHandle, t *target, res *share.Reservation,
+) error {
 	c, readErr := f.read(ctx, h, t, res)
 	if f.records > 0 && f.bytes+c.Bytes > f.BytesMax {
 		c.Sent, c.Batches, c.Bytes = nil, nil, 0
@@ -302,7 +304,7 @@ func (f *fetcher) readAndSettle(ctx context.Context, h *dispatch.Hosted, t *targ
 }
 
 func (f *fetcher) read(
-	ctx context.Context, h *dispatch.Hosted, t *target, res *share.Reservation,
+	ctx context.Context, h *dispatch.ReplicaHandle, t *target, res *share.Reservation,
 ) (share.Collected, error) {
 	if f.ReserveMemory != nil && f.ReserveMemory(ctx) != nil {
 		// The client gets no records, and fetches again.

@@ -117,7 +117,7 @@ func (s *Service) ledPartitions(yield func(*target, *localPartition) bool) {
 	for _, group := range table.Meta.ShareGroups() {
 		for _, topic := range topicsOf(table, group) {
 			for i, p := range topic.GetPartitions() {
-				h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
+				h, ok := table.Replica(raftcore.GroupID(p.GetGroupId()))
 				if !ok || h.Status.Load().Summarize().Leads == 0 {
 					continue
 				}

@@ -34,7 +34,7 @@ type partitionRequest interface {
 // runAtLeader calls serve if this node leads p, and otherwise forwards req.
 func runAtLeader[T any](
 	ctx context.Context, s *Service, req queueRequest, p Partition, onLoss reason.Reason,
-	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
+	serve func(context.Context, *dispatch.ReplicaHandle, *target) (*T, error),
 ) (*T, error) {
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
@@ -47,7 +47,7 @@ func runAtLeader[T any](
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, t.raftGroup, onLoss, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*T, error) {
 			if _, isRead := req.(*multiraftv1.DescribeQueuePartitionRequest); !isRead {
 				defer s.localQueue(req.GetGroup()).partition(h).countRequest()
 			}
@@ -58,7 +58,7 @@ func runAtLeader[T any](
 // servePartitionRequest registers an RPC, and runs it at the leader of the partition that it names.
 func servePartitionRequest[T any](
 	ctx context.Context, s *Service, req partitionRequest, onLoss reason.Reason,
-	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
+	serve func(context.Context, *dispatch.ReplicaHandle, *target) (*T, error),
 ) (*T, error) {
 	if err := s.deps.CallTracker.BeginCall(); err != nil {
 		return nil, err
@@ -73,13 +73,14 @@ func (s *Service) DescribeQueuePartition(
 	ctx context.Context, req *multiraftv1.DescribeQueuePartitionRequest,
 ) (*multiraftv1.DescribeQueuePartitionResponse, error) {
 	return servePartitionRequest(ctx, s, req, request.ConnLostSafeToRetry,
-		func(ctx context.Context, h *dispatch.Hosted, t *target) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle, t *target) (*multiraftv1.DescribeQueuePartitionResponse,
+			error) {
 			return s.describe(ctx, h, t, req.GetWithRanges())
 		})
 }
 
 func (s *Service) describe(
-	ctx context.Context, h *dispatch.Hosted, t *target, withRanges bool,
+	ctx context.Context, h *dispatch.ReplicaHandle, t *target, withRanges bool,
 ) (*multiraftv1.DescribeQueuePartitionResponse, error) {
 	d, err := query(ctx, s, t, func(reply func(share.Description, error)) share.Request {
 		return &share.Describe{WithRanges: withRanges, Reply: reply}
@@ -158,7 +159,8 @@ func (s *Service) RestoreQueuePartition(
 	ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest,
 ) (*multiraftv1.RestoreQueuePartitionResponse, error) {
 	return servePartitionRequest(ctx, s, req, request.ConnLostOutcomeUnknown,
-		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RestoreQueuePartitionResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle, t *target) (*multiraftv1.RestoreQueuePartitionResponse,
+			error) {
 			if err := cmp.Or(s.AuthorizeReset(ctx, t.group), s.checkDiskSpace()); err != nil {
 				return nil, err
 			}
@@ -202,7 +204,7 @@ func (s *Service) RetryDeadRecords(
 	ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest,
 ) (*multiraftv1.RetryDeadRecordsResponse, error) {
 	return servePartitionRequest(ctx, s, req, request.ConnLostOutcomeUnknown,
-		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RetryDeadRecordsResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle, t *target) (*multiraftv1.RetryDeadRecordsResponse, error) {
 			if err := s.checkDiskSpace(); err != nil {
 				return nil, err
 			}

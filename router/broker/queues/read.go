@@ -17,7 +17,7 @@ import (
 // collect reads the wanted records from a local replica. It returns only the first ones if
 // they exceed bytesMax or the disk is slow. It sets the functions of src.
 func (s *Service) collect(
-	ctx context.Context, h *dispatch.Hosted, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
+	ctx context.Context, h *dispatch.ReplicaHandle, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
 ) (share.Collected, error) {
 	if queuecontrol.IsTrackingQueue(t.group.GetName()) {
 		src.NowMillis = 0 // a dead letter is never delayed

@@ -58,7 +58,7 @@ func translateRejection(err error) error {
 }
 
 // localLeader returns the local replica of t, or an error unless it is the leader.
-func (s *Service) localLeader(table *dispatch.Table, t *target) (*dispatch.Hosted, error) {
+func (s *Service) localLeader(table *dispatch.Table, t *target) (*dispatch.ReplicaHandle, error) {
 	route, err := s.deps.Routes.FindLeader(table, t.raftGroup, request.Origin{NoForward: true})
 	return route.LocalReplica, err
 }

@@ -26,7 +26,7 @@ type Logs interface {
 	// Read returns committed batches without transaction markers. They are valid until release is
 	// called.
 	Read(
-		ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
+		ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, bytesMax int, committedOnly bool,
 	) (c partition.Chunk, release func(), err error)
 	// ShouldEndRead reports whether a fetch that has been reading since the given time should respond.
 	ShouldEndRead(began time.Time) bool
@@ -34,7 +34,7 @@ type Logs interface {
 	Inflate(ctx context.Context, batch []byte) ([]byte, error)
 	// AppendTime returns when the first record at or after an offset was appended, or 0 if there is
 	// none.
-	AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error)
+	AppendTime(h *dispatch.ReplicaHandle, from raftcore.Offset) (millis int64, err error)
 	AppendOnce(context.Context, *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error)
 }
 
@@ -138,7 +138,7 @@ func receivedTopicsOf(table *dispatch.Table, g *metadata.ShareGroup) []*metav1.T
 func hostedPartitions(table *dispatch.Table, g *metadata.ShareGroup) (hosted []Partition) {
 	for _, topic := range receivedTopicsOf(table, g) {
 		for i, p := range topic.GetPartitions() {
-			if _, ok := table.Hosted(raftcore.GroupID(p.GetGroupId())); ok {
+			if _, ok := table.Replica(raftcore.GroupID(p.GetGroupId())); ok {
 				hosted = append(hosted, Partition{topic.GetTopicId(), int32(i)})
 			}
 		}

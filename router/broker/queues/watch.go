@@ -21,7 +21,7 @@ type localQueue struct {
 	// may be called while it is held.
 	mu         sync.Mutex
 	changed    chan struct{}
-	partitions map[*dispatch.Hosted]*localPartition
+	partitions map[*dispatch.ReplicaHandle]*localPartition
 }
 
 func (s *Service) localQueue(name string) *localQueue {
@@ -30,7 +30,7 @@ func (s *Service) localQueue(name string) *localQueue {
 
 	if s.queues[name] == nil {
 		s.queues[name] = &localQueue{
-			partitions: map[*dispatch.Hosted]*localPartition{},
+			partitions: map[*dispatch.ReplicaHandle]*localPartition{},
 			peekers:    peekers{offers: make(chan offer), isRunning: map[raftcore.NodeID]bool{}},
 		}
 	}
@@ -48,7 +48,7 @@ func (q *localQueue) nextChange() <-chan struct{} {
 	return q.changed
 }
 
-func (q *localQueue) partition(h *dispatch.Hosted) *localPartition {
+func (q *localQueue) partition(h *dispatch.ReplicaHandle) *localPartition {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -65,7 +65,7 @@ func (q *localQueue) partition(h *dispatch.Hosted) *localPartition {
 // localPartition is one queue's view of a local replica.
 type localPartition struct {
 	queue          *localQueue
-	replica        *dispatch.Hosted
+	replica        *dispatch.ReplicaHandle
 	records, locks actors.Watch
 
 	changes uint64
@@ -133,7 +133,7 @@ func (s *Service) removeUnused() {
 
 		q.mu.Lock()
 		for h, p := range q.partitions { // the order does not matter
-			if current, _ := table.Hosted(h.Group); !exists || current != h {
+			if current, _ := table.Replica(h.Group); !exists || current != h {
 				delete(q.partitions, h)
 				unused = append(unused, p)
 			}

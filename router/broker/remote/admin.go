@@ -47,7 +47,7 @@ func NewAdmin(d *request.Deps, logs PartitionLogs, monitor *Monitor) *Admin {
 }
 
 // checkLeaderHasStorage confirms that h leads its Raft group, and that this node has remote storage.
-func (a *Admin) checkLeaderHasStorage(ctx context.Context, h *dispatch.Hosted) error {
+func (a *Admin) checkLeaderHasStorage(ctx context.Context, h *dispatch.ReplicaHandle) error {
 	if err := a.logs.AwaitLinearizable(ctx, h); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (a *Admin) ClaimRemoteStorage(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, a.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ClaimRemoteStorageResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ClaimRemoteStorageResponse, error) {
 			if err := a.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 				return nil, err
 			}
@@ -96,7 +96,7 @@ func (a *Admin) ClaimRemoteStorage(
 }
 
 // claim reports every uncertain outcome as a temporary error, because a second claim does no harm.
-func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error {
+func (a *Admin) claim(ctx context.Context, h *dispatch.ReplicaHandle, force bool) error {
 	storage := a.monitor.storage
 	claimed := storage.Metadata().RemoteStorage()
 	if claimed == nil && storage.Metadata().UsesRemoteStorage() {
@@ -128,7 +128,7 @@ func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error
 }
 
 // proposeClaim claims this node's location, and waits until the bucket shows that.
-func (a *Admin) proposeClaim(ctx context.Context, h *dispatch.Hosted, claimed *metav1.RemoteStorage) error {
+func (a *Admin) proposeClaim(ctx context.Context, h *dispatch.ReplicaHandle, claimed *metav1.RemoteStorage) error {
 	storage := a.monitor.storage
 	result, err := a.deps.Proposer.ProposeCommand(ctx, h, storage.ClaimCommand(claimed, a.deps.Backend.Time().Millis))
 	if outcome.IsUnknown(err) || err == nil && result.Verdict != raftcore.Accepted {
@@ -174,7 +174,7 @@ func (a *Admin) VerifyRemoteObjects(
 	}
 
 	return request.RunAtLeader(ctx, a.deps.Routes, g, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
 			if req.GetCopyLocation() != "" {
 				return a.checkCopyOfObjects(ctx, h, from, req.GetCopyLocation())
 			}
@@ -193,7 +193,7 @@ func (a *Admin) VerifyRemoteObjects(
 }
 
 func (a *Admin) verifyNext(
-	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, prefix string,
+	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, prefix string,
 ) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
 	select {
 	case a.verifySlot <- struct{}{}:
@@ -244,7 +244,7 @@ func nextSections(o *partition.RemoteObject, from raftcore.Offset) (first, end i
 }
 
 // listUnlisted returns the objects from before the latest disaster recovery that the partition lacks.
-func (a *Admin) listUnlisted(h *dispatch.Hosted, prefix string) (found []*multiraftv1.RemoteObject, err error) {
+func (a *Admin) listUnlisted(h *dispatch.ReplicaHandle, prefix string) (found []*multiraftv1.RemoteObject, err error) {
 	storage := a.monitor.storage
 	if storage.Recovery == 0 {
 		return nil, nil

@@ -44,7 +44,7 @@ func (m *Monitor) checkLossMarker(marker string) error {
 	offsets, isName := tiering.ParseObjectName(path.Base(name))
 	section, err := strconv.ParseUint(path.Base(marker), 10, 16)
 	_, _, g := m.partitionOf(&partition.RemoteObject{Name: name})
-	h, isHosted := m.deps.Backend.Table().Hosted(g)
+	h, isHosted := m.deps.Backend.Table().Replica(g)
 	if !isName || err != nil || g == 0 || !isHosted || m.isLost(name) {
 		return nil
 	}

@@ -36,7 +36,7 @@ func (m *Monitor) lostObjects() []lostObject {
 	defer m.mu.Unlock()
 
 	maps.DeleteFunc(m.lostByName, func(_ string, o lostObject) bool {
-		h, ok := m.deps.Backend.Table().Hosted(raftcore.GroupID(o.GetGroupId()))
+		h, ok := m.deps.Backend.Table().Replica(raftcore.GroupID(o.GetGroupId()))
 		return !ok || h.Status.Load() != nil && int64(h.Status.Load().LogStart) >= o.GetEndOffset()
 	})
 	return slices.SortedFunc(maps.Values(m.lostByName),
@@ -98,7 +98,7 @@ func (m *Monitor) repeatFailedRead() error {
 	}
 
 	_, _, g := m.partitionOf(failed.object)
-	if h, ok := m.deps.Backend.Table().Hosted(g); ok && g != 0 {
+	if h, ok := m.deps.Backend.Table().Replica(g); ok && g != 0 {
 		return m.probe(h, failed.object.From, failed.section)
 	}
 	return nil
@@ -149,7 +149,7 @@ func (m *Monitor) probeObjects() error {
 
 	table := m.deps.Backend.Table()
 	for _, lost := range m.lostObjects() {
-		if h, ok := table.Hosted(raftcore.GroupID(lost.GetGroupId())); ok {
+		if h, ok := table.Replica(raftcore.GroupID(lost.GetGroupId())); ok {
 			if err := m.probe(h, raftcore.Offset(lost.GetFirstOffset()), lost.section); err != nil {
 				return err
 			}
@@ -161,12 +161,12 @@ func (m *Monitor) probeObjects() error {
 	}
 
 	groups := slices.DeleteFunc(slices.Clone(table.Groups()), func(g raftcore.GroupID) bool {
-		h, _ := table.Hosted(g)
+		h, _ := table.Replica(g)
 		s := h.Status.Load()
 		return s == nil || s.Leader != m.storage.Node || s.Tiering.End <= s.LogStart
 	})
 	for _, i := range rand.Perm(len(groups))[:min(len(groups), probedObjectsMax)] {
-		h, _ := table.Hosted(groups[i])
+		h, _ := table.Replica(groups[i])
 		s := h.Status.Load()
 		random := s.LogStart + rand.N(max(1, s.Tiering.End-s.LogStart))
 		if err := errors.Join(m.probe(h, s.LogStart, 0), m.probe(h, random, 0)); err != nil {
@@ -177,7 +177,7 @@ func (m *Monitor) probeObjects() error {
 }
 
 // probe reads a section of the first object that ends after offset. A lost object is not an error.
-func (m *Monitor) probe(h *dispatch.Hosted, offset raftcore.Offset, section int) error {
+func (m *Monitor) probe(h *dispatch.ReplicaHandle, offset raftcore.Offset, section int) error {
 	object, err := firstObjectAfter(m.logs, h, offset)
 	if err != nil || object == nil || section >= len(object.Sections) {
 		return err
@@ -195,7 +195,7 @@ func (m *Monitor) probeSection(object *partition.RemoteObject, section int) erro
 
 // firstObjectAfter returns the first listed object that ends after offset and the log start, or nil.
 func firstObjectAfter(
-	logs PartitionLogs, h *dispatch.Hosted, offset raftcore.Offset,
+	logs PartitionLogs, h *dispatch.ReplicaHandle, offset raftcore.Offset,
 ) (found *partition.RemoteObject, err error) {
 	err = logs.WithStoreView(h, func(v store.View, prefix []byte, _ uint64) error {
 		summary, err := partition.LoadSummary(v, prefix)

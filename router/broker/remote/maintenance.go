@@ -18,7 +18,7 @@ func (m *Monitor) maintain(ctx context.Context, in inputs) error {
 			return nil
 		}
 
-		h, ok := m.deps.Backend.Table().Hosted(raftcore.MetadataGroup)
+		h, ok := m.deps.Backend.Table().Replica(raftcore.MetadataGroup)
 		if !ok {
 			return nil
 		}
@@ -35,7 +35,7 @@ func (m *Monitor) maintain(ctx context.Context, in inputs) error {
 }
 
 // propose waits until this node's copy of the metadata has changed, unless the command had no effect.
-func (m *Monitor) propose(ctx context.Context, h *dispatch.Hosted, command *metav1.Command) error {
+func (m *Monitor) propose(ctx context.Context, h *dispatch.ReplicaHandle, command *metav1.Command) error {
 	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 

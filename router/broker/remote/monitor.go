@@ -30,8 +30,8 @@ const (
 
 // PartitionLogs gives access to the stored logs of this node's partition replicas.
 type PartitionLogs interface {
-	AwaitLinearizable(ctx context.Context, h *dispatch.Hosted) error
-	WithStoreView(h *dispatch.Hosted, f func(v store.View, prefix []byte, generation uint64) error) error
+	AwaitLinearizable(ctx context.Context, h *dispatch.ReplicaHandle) error
+	WithStoreView(h *dispatch.ReplicaHandle, f func(v store.View, prefix []byte, generation uint64) error) error
 }
 
 // Monitor belongs to a node that has remote storage. Its methods are safe for concurrent use.

@@ -98,7 +98,7 @@ func checkReadyToMove(meta *metadata.State, location string) error {
 }
 
 // move continues the check of this node's location, and claims the location once the check has passed.
-func (a *Admin) move(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ClaimRemoteStorageResponse, error) {
+func (a *Admin) move(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.ClaimRemoteStorageResponse, error) {
 	select {
 	case a.moveSlot <- struct{}{}:
 		defer func() { <-a.moveSlot }()
@@ -193,7 +193,7 @@ func (a *Admin) advanceCopyCheck(ctx context.Context, check *copyCheck, claimed 
 // checkCopyOfObjects reads the last section of a partition's next objects, which shows a missing or
 // truncated copy. It records no loss, because the claimed location still has the objects.
 func (a *Admin) checkCopyOfObjects(
-	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, location string,
+	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, location string,
 ) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
 	if err := a.logs.AwaitLinearizable(ctx, h); err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ type Backend interface {
 	Table() *dispatch.Table
 	Dispatch(...dispatch.Routed)
 	View() (store.View, error)
-	RoomFor(*dispatch.Hosted) error
+	RoomFor(*dispatch.ReplicaHandle) error
 	// LogPace returns the rate at which this node has recently written its Raft log, in bytes per
 	// second, or 0 if the rate is unknown.
 	LogPace() int64

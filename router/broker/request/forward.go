@@ -69,7 +69,7 @@ func RunAtLeader[T any](
 	g raftcore.GroupID,
 	onLoss reason.Reason,
 	req proto.Message,
-	serveLocally func(context.Context, *dispatch.Hosted) (*T, error),
+	serveLocally func(context.Context, *dispatch.ReplicaHandle) (*T, error),
 ) (*T, error) {
 	return RouteToLeaderAndAudit(ctx, s, g, req, serveLocally, func(o Origin, n raftcore.NodeID) (*T, error) {
 		return ForwardToNode[T](ctx, s, o, n, onLoss, req)
@@ -83,11 +83,11 @@ func RouteToLeaderAndAudit[T any](
 	s *RouteFinder,
 	g raftcore.GroupID,
 	req proto.Message,
-	serveLocally func(context.Context, *dispatch.Hosted) (T, error),
+	serveLocally func(context.Context, *dispatch.ReplicaHandle) (T, error),
 	callRemote func(Origin, raftcore.NodeID) (T, error),
 ) (T, error) {
 	ctx, call := s.StartAuditedCall(ctx, req)
-	v, err := RouteToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
+	v, err := RouteToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.ReplicaHandle) (T, error) {
 		v, err := RunOperation(ctx, func(ctx context.Context) (T, error) { return serveLocally(ctx, h) })
 		call.LogIfSucceeded(v, err)
 		return v, err
@@ -114,7 +114,7 @@ func RouteToLeaderWithRetry[T any](
 	ctx context.Context,
 	s *RouteFinder,
 	g raftcore.GroupID,
-	serveLocally func(context.Context, *dispatch.Hosted) (T, error),
+	serveLocally func(context.Context, *dispatch.ReplicaHandle) (T, error),
 	callRemote func(Origin, raftcore.NodeID) (T, error),
 ) (T, error) {
 	o := OriginFromContext(ctx)

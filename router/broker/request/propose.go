@@ -36,7 +36,9 @@ type Proposer struct {
 // Propose sends a payload to a local replica and waits for the result. If ctx ends first, the
 // payload may still be committed. The payload counts against the in-flight limits until the replica
 // is done with it.
-func (s *Proposer) Propose(ctx context.Context, h *dispatch.Hosted, m actors.Propose) (actors.ProposeResult, error) {
+func (s *Proposer) Propose(
+	ctx context.Context, h *dispatch.ReplicaHandle, m actors.Propose,
+) (actors.ProposeResult, error) {
 	result := make(flow.ResultChan, 1)
 	p := &flow.Proposal{ResultReceiver: result, Replica: h, Msg: m}
 	s.Prepare(p)
@@ -86,7 +88,7 @@ func (s *Proposer) AwaitResult(
 // ProposeCommand proposes a command to the local metadata replica and returns the state machine's
 // outcome.
 func (s *Proposer) ProposeCommand(
-	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
+	ctx context.Context, h *dispatch.ReplicaHandle, c *metav1.Command,
 ) (raftcore.Outcome, error) {
 	if err := s.recordClusterVersionBefore(ctx, h, c); err != nil {
 		return raftcore.Outcome{}, err
@@ -116,7 +118,7 @@ func (s *Proposer) ProposeCommand(
 // The Raft entry of c has this node's version anyway. But the first recorded version of a new
 // cluster also chooses the first topic ID and turns rebalancing on, which must not follow a client's
 // change. Nothing of that affects a node's registration.
-func (s *Proposer) recordClusterVersionBefore(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) error {
+func (s *Proposer) recordClusterVersionBefore(ctx context.Context, h *dispatch.ReplicaHandle, c *metav1.Command) error {
 	isRecorded := s.backend.Table().Meta.Version() >= raftcore.OldestRunningVersion
 	if isRecorded || c.GetRaiseVersion() != nil || c.GetRegisterNode() != nil {
 		return nil
@@ -129,7 +131,7 @@ func (s *Proposer) recordClusterVersionBefore(ctx context.Context, h *dispatch.H
 
 // proposeWithSlot proposes a metadata command once the client has a slot. Nodes do not wait.
 func (s *Proposer) proposeWithSlot(
-	ctx context.Context, h *dispatch.Hosted, m actors.Propose,
+	ctx context.Context, h *dispatch.ReplicaHandle, m actors.Propose,
 ) (res actors.ProposeResult, err error) {
 	if caller, hasCaller := access.CallerFromContext(ctx); !hasCaller || caller.Node != 0 {
 		return s.Propose(ctx, h, m)

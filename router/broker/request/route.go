@@ -45,7 +45,7 @@ func (o Origin) MayForward() bool { return !o.NoForward && o.ForwardedHops < For
 
 // Route is the next hop toward a Raft group's leader: either the local replica or another node.
 type Route struct {
-	LocalReplica *dispatch.Hosted
+	LocalReplica *dispatch.ReplicaHandle
 	RemoteNode   raftcore.NodeID
 }
 
@@ -71,7 +71,7 @@ func NewRouteFinder(backend RoutingBackend, remoteCaller RemoteCaller, accessGat
 // FindLeader returns the route to the leader of g, using only local state.
 func (s *RouteFinder) FindLeader(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
 	self := s.backend.Node()
-	h, ok := t.Hosted(g)
+	h, ok := t.Replica(g)
 	if !ok {
 		return s.RouteToOtherReplica(t, g, o,
 			reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
@@ -123,7 +123,7 @@ func (s *RouteFinder) RouteToOtherReplica(
 // ReplicaNodes returns the nodes that have a replica of g. It uses the Raft membership if the local
 // replica knows it, and the placement in the metadata otherwise.
 func ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
-	if h, ok := t.Hosted(g); ok {
+	if h, ok := t.Replica(g); ok {
 		if st := h.Status.Load(); st != nil && len(st.Voters) > 0 {
 			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)
 		}

@@ -30,7 +30,7 @@ func (s *LocalTransactions) List(
 ) (all []transaction.Summary, err error) {
 	table := s.deps.Backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
-		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
+		h, ok := table.Replica(raftcore.GroupID(p.GetGroupId()))
 		if !ok {
 			continue
 		}
@@ -210,7 +210,7 @@ func (s *TransactionAdmin) listFromOneCoordinator(
 	g := raftcore.GroupID(s.deps.Backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId())
 	gate := s.deps.Config.AccessGate
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.ListTransactionsResponse, error) {
 			all, err := listCoordinatorTransactions(ctx, s.deps, g, func(t transaction.Summary) bool {
 				return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
 			})
@@ -264,7 +264,7 @@ func (s *TransactionAdmin) DescribeTransaction(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.DescribeTransactionResponse, error) {
 			return describeTransaction(ctx, s.deps, g, req.GetTransactionalId())
 		})
 }
@@ -285,7 +285,7 @@ func (s *TransactionAdmin) AbortTransaction(
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.AbortTransactionResponse, error) {
 			_, err := request.CallReplica(ctx, s.deps, g, func(reply func(struct{}, error)) actors.Request {
 				return &actors.TransactionRequest{
 					Request: &transaction.AbortRequest{

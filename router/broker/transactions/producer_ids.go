@@ -45,13 +45,13 @@ func (s *ProducerIDAllocator) InitProducer(
 	defer endCall()
 
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
+		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
 		})
 }
 
-func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int64, error) {
+func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.ReplicaHandle) (int64, error) {
 	p := &s.reservedIDs
 	select {
 	case p.semaphore <- struct{}{}:

@@ -159,7 +159,7 @@ func runTransactionalRequest[T any](
 	}
 
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
-		func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
+		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*T, error) {
 			// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
 			// producer ID, and that request must not inherit the hops that req has already used.
 			return serve(request.WithOrigin(ctx, request.Origin{}), producer)

@@ -38,12 +38,12 @@ type Backend struct {
 
 // These methods implement broker.Backend.
 
-func (*Backend) Node() raftcore.NodeID          { return thisNode }
-func (*Backend) Liveness() *dispatch.Liveness   { return nil }
-func (*Backend) LogPace() int64                 { return 0 }
-func (*Backend) Findings() []actors.Finding     { return nil }
-func (*Backend) RoomFor(*dispatch.Hosted) error { return nil }
-func (*Backend) Raise(raftcore.Version)         {}
+func (*Backend) Node() raftcore.NodeID                 { return thisNode }
+func (*Backend) Liveness() *dispatch.Liveness          { return nil }
+func (*Backend) LogPace() int64                        { return 0 }
+func (*Backend) Findings() []actors.Finding            { return nil }
+func (*Backend) RoomFor(*dispatch.ReplicaHandle) error { return nil }
+func (*Backend) Raise(raftcore.Version)                {}
 func (*Backend) Leader(raftcore.GroupID) dispatch.Leader {
 	return dispatch.Leader{Node: thisNode, Term: term}
 }
@@ -93,7 +93,7 @@ func (b *Backend) propose(g raftcore.GroupID, payload []byte) actors.ProposeResu
 	entry := &raftcore.Entry{Version: b.version, Time: time.Now().UnixMilli(), Payloads: [][]byte{payload}}
 	outcome := b.machine.Apply(b.position, entry, new(store.Batch))[0]
 
-	replicas := []*dispatch.Hosted{newLeader(raftcore.MetadataGroup)}
+	replicas := []*dispatch.ReplicaHandle{newLeader(raftcore.MetadataGroup)}
 	for _, topic := range b.machine.State().Topics() {
 		for _, p := range topic.GetPartitions() {
 			replicas = append(replicas, newLeader(raftcore.GroupID(p.GetGroupId())))
@@ -104,8 +104,8 @@ func (b *Backend) propose(g raftcore.GroupID, payload []byte) actors.ProposeResu
 	return actors.ProposeResult{Outcome: outcome, EntryPosition: b.position}
 }
 
-func newLeader(g raftcore.GroupID) *dispatch.Hosted {
-	h := &dispatch.Hosted{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
+func newLeader(g raftcore.GroupID) *dispatch.ReplicaHandle {
+	h := &dispatch.ReplicaHandle{Group: g, Replica: 1, Status: new(actors.PublishedStatus)}
 	h.Status.Fail(g, 1, thisNode, "") // publishes a status, which has no failure because the reason is empty
 
 	status := h.Status.Load()

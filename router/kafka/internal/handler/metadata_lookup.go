@@ -63,7 +63,7 @@ func (c *MetadataLookup) BrokerForNode(n *metav1.Node) (b kmsg.MetadataResponseB
 
 // MetadataLeader returns the node ID of the metadata leader, or 0 if this node knows of none.
 func (c *MetadataLookup) MetadataLeader() uint64 {
-	h, ok := c.broker.Table().Hosted(raftcore.MetadataGroup)
+	h, ok := c.broker.Table().Replica(raftcore.MetadataGroup)
 	if !ok || h.Status.Load() == nil {
 		return 0
 	}
