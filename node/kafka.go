@@ -148,7 +148,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 	}
 
 	return kafka.NewServer(kafka.Config{
-		Broker:                n.broker.NewDirect(n.memoryBudget.receiveBufferBytesMax),
+		Broker:                n.broker.NewLocal(n.memoryBudget.receiveBufferBytesMax),
 		Listeners:             n.cfg.kafkaListenerSecurity(n.certs),
 		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
 		DataDir:               n.cfg.DataDir,

@@ -37,7 +37,7 @@ type AppendGroup struct {
 
 // NewAppendGroup returns an empty AppendGroup. While the node is overloaded, its appends wait for
 // admission until the deadline.
-func (d *Direct) NewAppendGroup(admissionDeadline time.Time) *AppendGroup {
+func (d *Local) NewAppendGroup(admissionDeadline time.Time) *AppendGroup {
 	return d.broker.Appender.newAppendGroup(admissionDeadline)
 }
 
@@ -50,7 +50,9 @@ func (s *Appender) newAppendGroup(admissionDeadline time.Time) *AppendGroup {
 
 // Append validates and admits a batch for partition l. It blocks only while the node is overloaded,
 // or while schema validation waits. Appends to one partition are stored in call order.
-func (g *AppendGroup) Append(ctx context.Context, l *Led, batch []byte, opts AppendOptions) (*Appending, error) {
+func (g *AppendGroup) Append(
+	ctx context.Context, l *LeaderPartition, batch []byte, opts AppendOptions,
+) (*Appending, error) {
 	a := &Appending{leaderPartition: l, group: g}
 	a.inFlight.isOldestUnackedBatch = opts.OldestUnacked
 	a.inFlight.Msg.Transaction = opts.Transaction

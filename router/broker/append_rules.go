@@ -236,7 +236,7 @@ func (a *Appending) LogAppendTime(ctx context.Context, receipt *multiraftv1.Rece
 }
 
 // appendTimeAt returns the time at which the record at a committed offset was stored.
-func (l *Led) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64, ok bool, err error) {
+func (l *LeaderPartition) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64, ok bool, err error) {
 	r, err := l.newCursor(ctx)
 	if err == nil {
 		err = r.awaitReadable(o)

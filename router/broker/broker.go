@@ -56,7 +56,7 @@ type Broker struct {
 	largeResponseBuffer *flow.BufferLimiter
 	deps                *request.Deps
 	statusCollector     *inspect.Collector
-	directAdmin         *admin.Direct
+	localAdmin          *admin.Local
 	backgroundLoops     sync.WaitGroup
 }
 
@@ -121,7 +121,7 @@ func New(cfg request.Config) *Broker {
 		largeResponseBuffer:    flow.NewLargeBufferLimiter(flow.LargeMessageBytes(cfg.LargeBatchBytesMax)),
 		deps:                   d,
 		statusCollector:        collector,
-		directAdmin:            admins.Direct,
+		localAdmin:             admins.Local,
 	}
 
 	publisher := consumergroups.NewPublisher(d, func(topicID uint64, partition uint32) consumergroups.OffsetsLog {

@@ -15,11 +15,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
+// Local is the broker's interface for protocols such as Kafka, whose clients connect directly to
 // partition leaders. It never forwards appends or reads, because the client would then never learn
 // where the leader is. Use reason.FromError to classify its errors.
-type Direct struct {
-	*admin.Direct // adds the admin operations, such as CreateTopic
+type Local struct {
+	*admin.Local // adds the admin operations, such as CreateTopic
 
 	broker             *Broker
 	deps               *request.Deps
@@ -27,11 +27,11 @@ type Direct struct {
 	largeRequestBuffer *flow.BufferLimiter
 }
 
-// NewDirect returns a new Direct. requestBytesMax limits the total size of buffered requests; one
+// NewLocal returns a new Local. requestBytesMax limits the total size of buffered requests; one
 // client host may use half of it.
-func (b *Broker) NewDirect(requestBytesMax int) *Direct {
-	return &Direct{
-		Direct:             b.directAdmin,
+func (b *Broker) NewLocal(requestBytesMax int) *Local {
+	return &Local{
+		Local:              b.localAdmin,
 		broker:             b,
 		deps:               b.deps,
 		requestBuffer:      flow.NewBufferLimiter(requestBytesMax),
@@ -41,17 +41,17 @@ func (b *Broker) NewDirect(requestBytesMax int) *Direct {
 
 // Enter registers a request, or rejects it if the node is stopping. After a successful Enter, the
 // caller must call Exit.
-func (d *Direct) Enter() error { return d.deps.CallTracker.BeginCall() }
+func (d *Local) Enter() error { return d.deps.CallTracker.BeginCall() }
 
 // Exit marks a request that was registered with Enter as finished.
-func (d *Direct) Exit() { d.deps.CallTracker.EndCall() }
+func (d *Local) Exit() { d.deps.CallTracker.EndCall() }
 
 // Stopping returns a channel that is closed when shutdown begins. Fetches should then stop waiting
 // for records.
-func (d *Direct) Stopping() <-chan struct{} { return d.deps.CallTracker.DrainStartedCtx.Done() }
+func (d *Local) Stopping() <-chan struct{} { return d.deps.CallTracker.DrainStartedCtx.Done() }
 
 // WithCancelOnStop returns a context that also ends when shutdown begins.
-func (d *Direct) WithCancelOnStop(ctx context.Context) (context.Context, context.CancelFunc) {
+func (d *Local) WithCancelOnStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(d.deps.CallTracker.DrainStartedCtx, cancel)
 	return ctx, func() {
@@ -61,32 +61,32 @@ func (d *Direct) WithCancelOnStop(ctx context.Context) (context.Context, context
 }
 
 // Cluster returns the cluster ID.
-func (d *Direct) Cluster() string { return d.deps.Config.ClusterID }
+func (d *Local) Cluster() string { return d.deps.Config.ClusterID }
 
 // RequestBytesMax returns the size of the largest request that fits in the request buffer.
-func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
+func (d *Local) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
 
 // RecordBytesMax returns the size of the largest record that this node accepts.
-func (d *Direct) RecordBytesMax() int { return d.deps.Config.RecordBytesMax }
+func (d *Local) RecordBytesMax() int { return d.deps.Config.RecordBytesMax }
 
 // Table returns this node's routing table: the topics, the nodes and the local replicas.
-func (d *Direct) Table() *dispatch.Table { return d.deps.Backend.Table() }
+func (d *Local) Table() *dispatch.Table { return d.deps.Backend.Table() }
 
 // Alive reports whether n is this node or has sent a message recently.
-func (d *Direct) Alive(n raftcore.NodeID) bool { return d.deps.Alive(n) }
+func (d *Local) Alive(n raftcore.NodeID) bool { return d.deps.Alive(n) }
 
 // Usage returns the tracker of the clients' load. The caller must record its requests there.
-func (d *Direct) Usage() *usage.Tracker { return d.deps.Usage }
+func (d *Local) Usage() *usage.Tracker { return d.deps.Usage }
 
 // Logins returns the limiter through which the caller must check passwords.
-func (d *Direct) Logins() *logins.Limiter { return d.deps.Logins }
+func (d *Local) Logins() *logins.Limiter { return d.deps.Logins }
 
 // Quotas returns the client quotas. The broker counts appends against the quota. The caller must
 // count reads itself, and must throttle clients that exceed either quota.
-func (d *Direct) Quotas() *access.Quotas { return d.deps.Config.Quotas }
+func (d *Local) Quotas() *access.Quotas { return d.deps.Config.Quotas }
 
 // Topic looks up a topic by name.
-func (d *Direct) Topic(name string) (*metav1.Topic, error) {
+func (d *Local) Topic(name string) (*metav1.Topic, error) {
 	t := d.Table()
 	if topic, ok := t.Meta.TopicByName(name); ok {
 		return topic, nil
@@ -95,7 +95,7 @@ func (d *Direct) Topic(name string) (*metav1.Topic, error) {
 }
 
 // InitProducer allocates a producer ID. The caller is responsible for authorization.
-func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
+func (d *Local) InitProducer(ctx context.Context) (int64, error) {
 	resp, err := d.broker.ProducerIDAllocator.InitProducer(access.ContextWithoutCaller(ctx),
 		&multiraftv1.InitProducerRequest{})
 	return resp.GetProducerId(), err
@@ -104,6 +104,6 @@ func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
 // Confirm runs a Raft ReadIndex on the given partitions concurrently, to confirm that this node
 // still leads them. It skips nil elements. Calling Confirm is only an optimization: without it,
 // each partition runs its own ReadIndex when it first needs the log end offset.
-func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
+func (d *Local) Confirm(ctx context.Context, partitions ...*LeaderPartition) {
 	d.broker.Reader.confirmLeadership(ctx, partitions...)
 }

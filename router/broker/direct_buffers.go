@@ -13,24 +13,24 @@ type Share struct{ share *flow.BufferReservation }
 // Inflow returns a Share through which one connection reserves memory for its incoming requests.
 // All connections share the node's request buffer. ctx must identify the connection (see
 // guard.ContextWithConn).
-func (d *Direct) Inflow(ctx context.Context) Share {
+func (d *Local) Inflow(ctx context.Context) Share {
 	return Share{newBufferReservation(ctx, d.requestBuffer)}
 }
 
 // Outflow returns a Share through which one connection reserves memory for its responses. All
 // connections share the node's response buffer. A client that stops reading is disconnected if
 // other clients are waiting for buffer space.
-func (d *Direct) Outflow(ctx context.Context) Share {
+func (d *Local) Outflow(ctx context.Context) Share {
 	return Share{d.broker.NewBufferReservation(ctx)}
 }
 
 // LargeInflow is like Inflow, for requests that can hold a large batch.
-func (d *Direct) LargeInflow(ctx context.Context) Share {
+func (d *Local) LargeInflow(ctx context.Context) Share {
 	return Share{newBufferReservation(ctx, d.largeRequestBuffer)}
 }
 
 // LargeOutflow is like Outflow, for responses with a large batch.
-func (d *Direct) LargeOutflow(ctx context.Context) Share {
+func (d *Local) LargeOutflow(ctx context.Context) Share {
 	return Share{d.broker.NewLargeBufferReservation(ctx)}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // Coordinate passes a request to the coordinator of a consumer group. The request fails immediately
 // if the coordinator is on another node.
-func (d *Direct) Coordinate(group string, r coordinator.Request) {
+func (d *Local) Coordinate(group string, r coordinator.Request) {
 	t := d.Table()
 	p, ok := t.Meta.CoordinatorOf(group)
 	if !ok {
@@ -37,7 +37,7 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 
 // CoordinateAll calls newRequest once for each consumer group coordinator that this node leads, and
 // sends the request to that coordinator. It returns the number of requests sent.
-func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
+func (d *Local) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
 		h, ok := t.Replica(raftcore.GroupID(p.GetGroupId()))
@@ -57,7 +57,7 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 // CoordinatorNode returns the node that coordinates a consumer group, without querying other nodes.
 // During an election it waits until a live node has won or ctx ends, because some clients give up
 // if they receive an error or the address of a dead node.
-func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raftcore.NodeID, err error) {
+func (d *Local) CoordinatorNode(ctx context.Context, group string) (leader raftcore.NodeID, err error) {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
@@ -77,7 +77,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 }
 
 // Coordinates reports whether this node is currently the coordinator of a consumer group.
-func (d *Direct) Coordinates(group string) bool {
+func (d *Local) Coordinates(group string) bool {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	return ok &&
@@ -86,4 +86,4 @@ func (d *Direct) Coordinates(group string) bool {
 }
 
 // Transactions returns the transaction coordinators of this node.
-func (d *Direct) Transactions() *transactions.LocalTransactions { return d.broker.LocalTransactions }
+func (d *Local) Transactions() *transactions.LocalTransactions { return d.broker.LocalTransactions }

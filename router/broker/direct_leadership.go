@@ -10,7 +10,7 @@ import (
 
 // ReasonToLeave returns why the leadership of p would return to its current leader if node n had it. It
 // returns ReasonUnknown if n is as good a leader.
-func (d *Direct) ReasonToLeave(p *metav1.Partition, n raftcore.NodeID) leadership.Reason {
+func (d *Local) ReasonToLeave(p *metav1.Partition, n raftcore.NodeID) leadership.Reason {
 	meta, id := d.deps.Backend.Table().Meta, raftcore.GroupID(p.GetGroupId())
 	placement, ok := meta.Group(id)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 )
 
 // Node returns this node's ID.
-func (d *Direct) Node() uint64 { return uint64(d.deps.Backend.Node()) }
+func (d *Local) Node() uint64 { return uint64(d.deps.Backend.Node()) }
 
 // Partition describes a partition's leader and replicas, for metadata responses.
 type Partition struct {
@@ -24,7 +24,7 @@ type Partition struct {
 }
 
 // Partition describes a partition from local state, without querying other nodes.
-func (d *Direct) Partition(p *metav1.Partition) Partition {
+func (d *Local) Partition(p *metav1.Partition) Partition {
 	g := metadata.RaftGroupOfPartition(p)
 	v := describePlacement(g, d.deps.Backend.Leader(g.ID))
 	if core, ok := d.deps.Backend.(*dispatch.Core); ok {
@@ -69,10 +69,10 @@ func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 
 // RecordBytes returns the size of a partition's records on this node, or false if the partition has
 // no local replica.
-func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
+func (d *Local) RecordBytes(p *metav1.Partition) (int64, bool) {
 	st := d.broker.statusCollector.LocalReplicaStatus(d.Table(), raftcore.GroupID(p.GetGroupId()))
 	return st.GetRecordBytes(), st != nil
 }
 
 // DiskBytes returns the free space and the total size of this node's disk.
-func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.Config.DiskSpace.Bytes() }
+func (d *Local) DiskBytes() (free, total uint64) { return d.deps.Config.DiskSpace.Bytes() }

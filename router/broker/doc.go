@@ -18,7 +18,7 @@
 //	AccessAdmin          users, ACLs and quotas
 //	LocalTransactions    the transaction coordinators that this node leads
 //
-// [Direct] presents the same operations to Kafka, whose clients find partition leaders themselves.
+// [Local] presents the same operations to Kafka, whose clients find partition leaders themselves.
 // Requests and results are the multiraft.v1 protobuf messages, used as plain data, because other
 // types would only copy them. Flow control, health checks and consumer lag are in subpackages.
 //
@@ -63,6 +63,6 @@
 // # Forwarding
 //
 // A request that another node must serve goes to that node through request.RemoteCaller, over at
-// most two hops. Its request.Origin travels in its context. Appends and fetches through Direct are
+// most two hops. Its request.Origin travels in its context. Appends and fetches through Local are
 // never forwarded.
 package broker

@@ -169,7 +169,7 @@ func TestFetchFromFollower(t *testing.T) {
 		f.storeRecords("a")
 		f.setLeader(2)
 
-		selector := NewReplicaSelector(f.broker.NewDirect(1 << 20))
+		selector := NewReplicaSelector(f.broker.NewLocal(1 << 20))
 		watch := &PartitionWatch{replica: f.replica}
 		if selector.Follower(watch, 0, false) != nil {
 			t.Error("Follower(out-of-sync replica) returned a handle, want nil")

@@ -258,8 +258,8 @@ func (f *fixture) item(values ...string) *multiraftv1.AppendItem {
 	}
 }
 
-func (f *fixture) led() *Led {
-	l, err := f.broker.NewDirect(1<<20).Led(testTopic, 0)
+func (f *fixture) led() *LeaderPartition {
+	l, err := f.broker.NewLocal(1<<20).LeaderPartition(testTopic, 0)
 	must(f.t, err)
 	return l
 }

@@ -14,22 +14,22 @@ import (
 
 // ReplicaSelector decides which replica serves a consumer that has named its rack (KIP-392). It
 // sends no messages, so it does not wake idle Raft groups.
-type ReplicaSelector struct{ direct *Direct }
+type ReplicaSelector struct{ local *Local }
 
 // NewReplicaSelector returns the ReplicaSelector for the clients of d.
-func NewReplicaSelector(d *Direct) ReplicaSelector { return ReplicaSelector{d} }
+func NewReplicaSelector(d *Local) ReplicaSelector { return ReplicaSelector{d} }
 
 // LocalRack returns this node's rack, or "" if it has none.
 func (s ReplicaSelector) LocalRack() string {
-	n, _ := s.direct.Table().Meta.Node(s.direct.deps.Backend.Node()) // an unknown node is nil and has no rack
+	n, _ := s.local.Table().Meta.Node(s.local.deps.Backend.Node()) // an unknown node is nil and has no rack
 	return n.GetRack()
 }
 
 // FollowersInRack returns the nodes in a rack to which partition leader l may redirect a consumer.
 // Each such node has an in-sync voter of the partition, is not draining or stopping, and has been
 // reachable for an election timeout.
-func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
-	b := s.direct.deps.Backend
+func (s ReplicaSelector) FollowersInRack(l *LeaderPartition, rack string) []*metav1.Node {
+	b := s.local.deps.Backend
 	return followersInRack(l.replica.Status.Load(), rack, func(id raftcore.NodeID) *metav1.Node {
 		return lookupHealthyNode(b, id)
 	})
@@ -62,7 +62,7 @@ func lookupHealthyNode(b request.Backend, id raftcore.NodeID) *metav1.Node {
 // this node. If there is no current leader and orLastKnown is true, it uses the last leader that
 // the local replica knew.
 func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
-	backend := s.direct.deps.Backend
+	backend := s.local.deps.Backend
 	g := raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
 	if h, hosted := backend.Table().Replica(g); leader == 0 && orLastKnown && hosted {
@@ -87,8 +87,8 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 		return nil
 	}
 
-	return &Follower{Led{
-		reader:      s.direct.broker.Reader,
+	return &Follower{LeaderPartition{
+		reader:      s.local.broker.Reader,
 		replica:     w.replica,
 		partition:   uint32(partitionNumber),
 		Term:        w.replica.Status.Load().Term,
@@ -99,7 +99,7 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 
 // LocalFollower returns a handle for this node's replica of a partition, even if it lags. It returns
 // nil if the node has no running replica.
-func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
+func (d *Local) LocalFollower(topic string, partitionNumber int32) *Follower {
 	table := d.Table()
 	t, _ := table.Meta.TopicByName(topic)
 	g, err := request.RaftGroupOf(table, t.GetTopicId(), uint32(partitionNumber))
@@ -111,7 +111,7 @@ func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
 	if st := h.Status.Load(); st == nil || st.Failure != "" {
 		return nil
 	}
-	return &Follower{Led{reader: d.broker.Reader, replica: h, partition: uint32(partitionNumber)}}
+	return &Follower{LeaderPartition{reader: d.broker.Reader, replica: h, partition: uint32(partitionNumber)}}
 }
 
 // Follower is a read-only handle for a partition that this node follows. It never reports an offset
@@ -120,7 +120,7 @@ func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
 type Follower struct {
 	// localReader implements the reads from the local store. Its leader-only methods must not be
 	// called.
-	localReader Led
+	localReader LeaderPartition
 }
 
 // AwaitOffset waits until the follower has every record before the given offset, or until the
@@ -138,12 +138,12 @@ func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadli
 }
 
 // Read returns batches from this follower, starting with the batch that contains the given offset.
-// bytesMax is a soft limit, as in Led.Read.
+// bytesMax is a soft limit, as in LeaderPartition.Read.
 func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	return f.ReadWithEntryLimit(ctx, from, bytesMax, 0)
 }
 
-// ReadWithEntryLimit is like Led.ReadWithEntryLimit.
+// ReadWithEntryLimit is like LeaderPartition.ReadWithEntryLimit.
 func (f *Follower) ReadWithEntryLimit(
 	ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int,
 ) (Records, error) {
@@ -201,7 +201,7 @@ func (f *Follower) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftco
 }
 
 // FetchedInSession records, for consumer lag monitoring, that a consumer fetches from this follower
-// in a fetch session. See Led.FetchedInSession.
+// in a fetch session. See LeaderPartition.FetchedInSession.
 func (f *Follower) FetchedInSession(
 	fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset,
 ) {

@@ -71,7 +71,7 @@ func TestRouteFindsNextHop(t *testing.T) {
 func TestRouteNamesLeaderToKafkaClient(t *testing.T) {
 	withFixture(t, request.Config{}, func(t *testing.T, f *fixture) {
 		f.setLeader(2)
-		_, err := f.broker.NewDirect(1<<20).Led(testTopic, 0)
+		_, err := f.broker.NewLocal(1<<20).LeaderPartition(testTopic, 0)
 		wantReason(t, err, reason.NotLeader)
 
 		got := request.ClassifyError(err, f.table.Meta).Metadata

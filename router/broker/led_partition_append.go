@@ -14,7 +14,7 @@ import (
 
 // Appending is an append that has passed admission control and whose result is pending.
 type Appending struct {
-	leaderPartition *Led
+	leaderPartition *LeaderPartition
 	inFlight        InFlightAppend
 	group           *AppendGroup
 	result          actors.ProposeResult // valid once hasResult is set
@@ -35,14 +35,14 @@ type AppendOptions struct {
 // AppendWithOptions submits a batch and does not wait for its commit. It blocks only while the node is
 // overloaded. Appends to one partition are stored in call order. The caller must not use batch
 // afterward.
-func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
+func (l *LeaderPartition) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	g := l.appender.newAppendGroup(time.Time{})
 	a, err := g.Append(ctx, l, batch, opts)
 	g.Send(nil)
 	return a, err
 }
 
-func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
+func (l *LeaderPartition) newAppendItem(batch []byte) *multiraftv1.AppendItem {
 	return &multiraftv1.AppendItem{
 		TopicId:   l.topicID,
 		Partition: l.partition,
@@ -51,7 +51,7 @@ func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
 }
 
 // countAppendFailure converts a non-nil err to a client error and counts it as a rejected append.
-func (l *Led) countAppendFailure(err error) error {
+func (l *LeaderPartition) countAppendFailure(err error) error {
 	if err = request.ClientError(l.reader.deps.Backend, err); err != nil {
 		l.reader.deps.Config.Counters.AppendsRefused[reason.FromError(err)].Add(1)
 	}

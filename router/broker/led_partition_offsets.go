@@ -38,7 +38,7 @@ const OffsetHighWatermark = -1
 
 // newLinearizableCursor returns a cursor that sees every record that was acknowledged before the
 // call. It runs ReadIndex first, because a deposed leader could be missing such records.
-func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
+func (l *LeaderPartition) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return nil, err
@@ -53,11 +53,11 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 
 // LogStart returns the log start offset as the replica last published it. It does not read the
 // store.
-func (l *Led) LogStart() raftcore.Offset { return l.replica.Status.Load().LogStart }
+func (l *LeaderPartition) LogStart() raftcore.Offset { return l.replica.Status.Load().LogStart }
 
 // CurrentOffsets returns the partition's offsets, including every append that was acknowledged
 // before the call.
-func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
+func (l *LeaderPartition) CurrentOffsets(ctx context.Context) (Offsets, error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return Offsets{}, request.ClientError(l.reader.deps.Backend, err)
@@ -67,7 +67,7 @@ func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
-func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+func (l *LeaderPartition) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, err error) {
 	o, err := l.CurrentOffsets(ctx)
 	return o.LogStart, o.HighWatermark, err
 }
@@ -75,7 +75,7 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is
 // none. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for old
 // records is still being built.
-func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
+func (l *LeaderPartition) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, func(
 		v store.View, prefix []byte, src partition.EntrySource, sections partition.SectionSource,
 	) (partition.Timed, bool, error) {
@@ -86,7 +86,7 @@ func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bo
 // Latest returns the record with the largest timestamp, or the first such record if there are
 // several. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for
 // old records is still being built.
-func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
+func (l *LeaderPartition) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
 
@@ -95,7 +95,7 @@ type timeLookup func(
 	store.View, []byte, partition.EntrySource, partition.SectionSource,
 ) (partition.Timed, bool, error)
 
-func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Timed, ok bool, err error) {
+func (l *LeaderPartition) findByTime(ctx context.Context, find timeLookup) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return t, false, request.ClientError(l.reader.deps.Backend, err)
@@ -128,7 +128,7 @@ func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Time
 // buildNextTimeIndexBlock extends the partition's time index (used to look up offsets by timestamp)
 // by one block of old records. It reads the records, and proposes their maximum timestamp to the
 // Raft group. It stops early when indexCtx ends.
-func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCursor) error {
+func (l *LeaderPartition) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCursor) error {
 	select {
 	case timeIndexSemaphore <- struct{}{}:
 		defer func() { <-timeIndexSemaphore }()
@@ -152,7 +152,9 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 
 // proposeAndAwaitStored proposes an internal command, which clients cannot send, and waits until
 // its effect is visible in the store.
-func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, c partition.Command) (raftcore.Outcome, error) {
+func (l *LeaderPartition) proposeAndAwaitStored(
+	ctx context.Context, r *readCursor, c partition.Command,
+) (raftcore.Outcome, error) {
 	res, err := l.reader.deps.Proposer.Propose(ctx, l.replica, actors.Propose{Command: c})
 	if err != nil {
 		return raftcore.Outcome{}, err
@@ -183,7 +185,7 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, c partit
 
 // DeleteRecords deletes the records before an offset on all replicas and returns the new log start
 // offset. Pass OffsetHighWatermark to delete all records.
-func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
+func (l *LeaderPartition) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	ctx, call := l.reader.deps.Routes.StartAuditedCall(ctx, &audit.DeleteRecordsRequest{
 		TopicID:   l.topicID,
 		Partition: l.partition,
@@ -201,7 +203,7 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	return start, err
 }
 
-func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
+func (l *LeaderPartition) deleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	ends, err := l.reader.deps.Proposer.LinearizableLogBounds(ctx, false, l.replica.Group)
 	if err != nil {
 		return 0, err
@@ -243,7 +245,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 // EpochEnd returns the end offset of a leader epoch (Raft term), for Kafka's OffsetForLeaderEpoch.
 // If that term has no records, it uses the latest earlier term that has some. last is the term that
 // was used, or 0 if there is none.
-func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
+func (l *LeaderPartition) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
 		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
@@ -257,8 +259,8 @@ func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftc
 // confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
 // offsets in each partition's linearizableBounds. It skips partitions that already have cached
 // offsets.
-func (s *Reader) confirmLeadership(ctx context.Context, partitions ...*Led) {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool {
+func (s *Reader) confirmLeadership(ctx context.Context, partitions ...*LeaderPartition) {
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *LeaderPartition) bool {
 		return l == nil || l.linearizableBounds != nil
 	})
 	if len(partitions) == 0 {

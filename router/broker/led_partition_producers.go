@@ -11,7 +11,9 @@ import (
 
 // Producers returns the state of the partition's producers. It includes every producer that has
 // records in an open transaction, and at most othersMax other producers.
-func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partition.ProducerState, err error) {
+func (l *LeaderPartition) Producers(
+	ctx context.Context, othersMax int,
+) (producers []partition.ProducerState, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return nil, request.ClientError(l.reader.deps.Backend, err)
@@ -19,7 +21,7 @@ func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partiti
 	return r.loadProducers(othersMax)
 }
 
-// Producers is like Led.Producers, but reports what the follower has applied so far.
+// Producers is like LeaderPartition.Producers, but reports what the follower has applied so far.
 func (f *Follower) Producers(ctx context.Context, othersMax int) ([]partition.ProducerState, error) {
 	r := readCursor{reader: f.localReader.reader, ctx: ctx, replica: f.localReader.replica}
 	return r.loadProducers(othersMax)
@@ -34,7 +36,7 @@ func (r *readCursor) loadProducers(othersMax int) (producers []partition.Produce
 }
 
 // OpenTransactions returns the transactions that are open in the partition.
-func (l *Led) OpenTransactions(ctx context.Context) (open *transaction.ParticipantState, err error) {
+func (l *LeaderPartition) OpenTransactions(ctx context.Context) (open *transaction.ParticipantState, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
 		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {

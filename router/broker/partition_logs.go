@@ -13,7 +13,7 @@ import (
 type partitionLogs struct{ reader *Reader }
 
 func (p partitionLogs) AwaitLinearizable(ctx context.Context, h *dispatch.ReplicaHandle) error {
-	leader := &Led{reader: p.reader, replica: h}
+	leader := &LeaderPartition{reader: p.reader, replica: h}
 	_, err := leader.newLinearizableCursor(ctx)
 	return err
 }
@@ -26,13 +26,13 @@ func (p partitionLogs) WithStoreView(h *dispatch.ReplicaHandle, f func(store.Vie
 func (p partitionLogs) ProposeAndAwaitStored(
 	ctx context.Context, h *dispatch.ReplicaHandle, command partition.Command,
 ) error {
-	leader := &Led{reader: p.reader, replica: h}
+	leader := &LeaderPartition{reader: p.reader, replica: h}
 	_, err := leader.proposeAndAwaitStored(ctx, &readCursor{reader: p.reader, ctx: ctx, replica: h}, command)
 	return err
 }
 
 func (p partitionLogs) DeleteRecords(ctx context.Context, h *dispatch.ReplicaHandle, before raftcore.Offset) error {
-	leader := &Led{reader: p.reader, replica: h}
+	leader := &LeaderPartition{reader: p.reader, replica: h}
 	_, err := leader.deleteRecords(ctx, before)
 	return err
 }

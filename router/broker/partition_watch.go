@@ -20,16 +20,16 @@ type PartitionWatch struct {
 // WatchedReplica is the state of a partition's local replica at the time of a WatchPartition call.
 // It is the zero value if this node has no running replica.
 type WatchedReplica struct {
-	Led      *Led   // nil unless the replica is the leader and is ready to serve reads
-	Term     uint64 // the replica's Raft term
-	Electing bool   // the replica knows no leader, or has just been elected and is not ready yet
+	Leader   *LeaderPartition // nil unless the replica is the leader and is ready to serve reads
+	Term     uint64           // the replica's Raft term
+	Electing bool             // the replica knows no leader, or has just been elected and is not ready yet
 	Failed   bool
 }
 
 // WatchPartition makes w watch the partition's local replica for its next change, and returns that
 // replica's current state. The partition must exist in the topic. The call wakes no idle replica and
 // does not read the store. The caller must eventually call w.Stop.
-func (d *Direct) WatchPartition(
+func (d *Local) WatchPartition(
 	w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32,
 ) WatchedReplica {
 	h, hosted := d.Table().Replica(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
@@ -56,7 +56,7 @@ func (d *Direct) WatchPartition(
 	default:
 		return WatchedReplica{
 			Term: st.Term,
-			Led: &Led{
+			Leader: &LeaderPartition{
 				reader:    d.broker.Reader,
 				appender:  d.broker.Appender,
 				replica:   h,

@@ -33,10 +33,10 @@ const (
 )
 
 // Queues returns the delivery path of share groups.
-func (d *Direct) Queues() *Queues { return d.broker.Queues }
+func (d *Local) Queues() *Queues { return d.broker.Queues }
 
 // QueueAdmin returns the operations that manage share groups.
-func (d *Direct) QueueAdmin() *queues.Admin { return d.broker.QueueAdmin }
+func (d *Local) QueueAdmin() *queues.Admin { return d.broker.QueueAdmin }
 
 // queueLogs implements [queues.Logs].
 type queueLogs struct {
@@ -49,7 +49,7 @@ type queueLogs struct {
 func (l queueLogs) Read(
 	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, bytesMax int, committedOnly bool,
 ) (partition.Chunk, func(), error) {
-	leader := &Led{reader: l.reader, replica: h, Uncommitted: !committedOnly}
+	leader := &LeaderPartition{reader: l.reader, replica: h, Uncommitted: !committedOnly}
 	records, err := leader.readForQueue(ctx, from, bytesMax, raftcore.OrdinaryEntryBytesMax)
 	if records.UnreadEntryBytes == 0 {
 		return records.Chunk, records.Release, err
@@ -73,7 +73,9 @@ const queueRemoteWaitMax = time.Second
 
 // readForQueue is like readLocal, but waits for remote records. It returns an error if they do not
 // arrive, which costs their jobs no attempt.
-func (l *Led) readForQueue(ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int) (Records, error) {
+func (l *LeaderPartition) readForQueue(
+	ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int,
+) (Records, error) {
 	for deadline := time.Now().Add(queueRemoteWaitMax); ; {
 		records, err := l.readLocal(ctx, from, bytesMax, entryBytesMax)
 		if awaitRemoteSection(ctx, err, deadline) {

@@ -53,14 +53,14 @@ func awaitRemoteSection(ctx context.Context, err error, deadline time.Time) bool
 }
 
 // HasRemoteRecords reports whether a search by time may have to wait for the bucket.
-func (l *Led) HasRemoteRecords() bool {
+func (l *LeaderPartition) HasRemoteRecords() bool {
 	s := l.replica.Status.Load()
 	return s.Tiering.End > s.LogStart
 }
 
 // RemoteEnd returns the offset before which the retained records are only in the bucket, and whether
 // tiered storage is on.
-func (l *Led) RemoteEnd() (end raftcore.Offset, isTiered bool) {
+func (l *LeaderPartition) RemoteEnd() (end raftcore.Offset, isTiered bool) {
 	topic, _ := l.reader.deps.Backend.Table().Meta.Topic(l.topicID)
 	return l.replica.Status.Load().Tiering.End, metadata.IsTiered(topic.GetConfig())
 }

@@ -122,9 +122,9 @@ func TestLogBoundsFailForUnknownRaftGroup(t *testing.T) {
 	wantReason(t, err, reason.NotLeader)
 }
 
-// This fails to compile if the fields of Standing change. They must not change, because external
+// This fails to compile if the fields of GroupSummary change. They must not change, because external
 // programs may use struct literals without field names.
-var _ inspect.Standing = struct {
+var _ inspect.GroupSummary = struct {
 	Group             raftcore.GroupID
 	Leader            raftcore.NodeID
 	Start, End, Bytes int64

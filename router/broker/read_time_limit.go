@@ -18,4 +18,4 @@ func (r *Reader) shouldEndRead(began time.Time) bool {
 
 // ShouldEndRead reports whether a request that has been reading since the given time should respond
 // with the records that it has.
-func (d *Direct) ShouldEndRead(began time.Time) bool { return d.broker.Reader.shouldEndRead(began) }
+func (d *Local) ShouldEndRead(began time.Time) bool { return d.broker.Reader.shouldEndRead(began) }

@@ -58,7 +58,7 @@ func (s *batchValidator) RecordBytesMax(topic uint64) uint32 {
 
 // CheckBatchSize returns the error of appending a batch of the given size, if that is too large.
 // It lets the caller reject the batch without reading it.
-func (d *Direct) CheckBatchSize(topic uint64, bytes int) error {
+func (d *Local) CheckBatchSize(topic uint64, bytes int) error {
 	s := d.broker.Appender.validator
 	rules := s.topicAppendSettings(topic)
 	if bytes <= s.sizeLimits(&rules).BatchBytesMax {

@@ -18,8 +18,8 @@ func TestAssignmentConcurrentOneWins(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		ctx := testkit.Context(t)
 		c := newCluster(t, 2)
-		brokers := []*broker.Direct{c.nodes[1].direct(), c.nodes[2].direct()}
-		onOwnNode := func(d *broker.Direct) admin.Assignments {
+		brokers := []*broker.Local{c.nodes[1].direct(), c.nodes[2].direct()}
+		onOwnNode := func(d *broker.Local) admin.Assignments {
 			return admin.Assignments{{Nodes: []uint64{d.Node()}}}
 		}
 

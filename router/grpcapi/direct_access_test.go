@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-type accessChange func(ctx context.Context, d *broker.Direct, user string) error
+type accessChange func(ctx context.Context, d *broker.Local, user string) error
 
 // A lagging follower must acknowledge a change to the users or ACLs only after it has applied that
 // change, and not after it has applied an earlier one.
@@ -21,11 +21,11 @@ func TestDirectAccessChangeWaitsUntilApplied(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	for name, change := range map[string]accessChange{
-		"AlterUser": func(ctx context.Context, d *broker.Direct, user string) error {
+		"AlterUser": func(ctx context.Context, d *broker.Local, user string) error {
 			quota := &multiraftv1.UserQuota{AppendBytes: 1 << 20}
 			return d.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: user, Partly: true, Quota: quota})
 		},
-		"ChangeRules": func(ctx context.Context, d *broker.Direct, user string) error {
+		"ChangeRules": func(ctx context.Context, d *broker.Local, user string) error {
 			rule := acl.Rule{Principal: "User:" + user, Host: "*", Operation: acl.Read}
 			rule.Kind = acl.Topic
 			rule.Name = "t"

@@ -14,11 +14,11 @@ import (
 
 // awaitPartitionLeadership waits until node n leads partition 0 of the topic named "t". It returns
 // a handle for appending to and reading that partition.
-func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
+func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.LeaderPartition {
 	n.t.Helper()
-	var l *broker.Led
+	var l *broker.LeaderPartition
 	retryWhileRetriable(n.t, func() (err error) {
-		l, err = n.direct().Led("t", 0)
+		l, err = n.direct().LeaderPartition("t", 0)
 		if err == nil {
 			_, err = l.Offsets(ctx)
 		}
@@ -27,7 +27,7 @@ func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	return l
 }
 
-func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, millis ...int64) {
+func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.LeaderPartition, millis ...int64) {
 	t.Helper()
 	records := make([]recordbatch.Record, len(millis))
 	for i, at := range millis {

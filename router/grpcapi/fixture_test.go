@@ -492,6 +492,6 @@ func topicWithoutHostedReplicas(req *multiraftv1.CreateTopicRequest) *metav1.Top
 }
 
 // direct returns the handle through which the Kafka protocol server calls the node's broker.
-func (n *testNode) direct() *broker.Direct {
-	return n.services.broker.NewDirect(partialRequestBytesMax)
+func (n *testNode) direct() *broker.Local {
+	return n.services.broker.NewLocal(partialRequestBytesMax)
 }

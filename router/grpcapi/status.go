@@ -11,8 +11,8 @@ import (
 
 // This file has the status queries of the console.
 
-// Standing returns a status summary of g (leader, offsets and size) from this node's replica.
-func (s *serviceDeps) Standing(g raftcore.GroupID) (inspect.Standing, bool) {
+// GroupSummary returns a status summary of g (leader, offsets and size) from this node's replica.
+func (s *serviceDeps) GroupSummary(g raftcore.GroupID) (inspect.GroupSummary, bool) {
 	return s.broker.StatusReporter.RaftGroupSummary(g)
 }
 
@@ -27,14 +27,14 @@ func (s *Services) TransferReason(g raftcore.GroupID) leadership.Reason {
 	return s.broker.StatusReporter.TransferReason(g)
 }
 
-// StandingHere returns the status summary of each replica on this node, ordered by Raft group.
-func (s *serviceDeps) StandingHere() []inspect.Standing {
+// LocalGroupSummaries returns the status summary of each replica on this node, ordered by Raft group.
+func (s *serviceDeps) LocalGroupSummaries() []inspect.GroupSummary {
 	return s.broker.StatusReporter.LocalRaftGroupSummaries()
 }
 
-// Survey returns the status of every live node and the status summary of every Raft group. It does
+// QueryAllNodes returns the status of every live node and the status summary of every Raft group. It does
 // not check permissions: the caller must filter what it shows.
-func (s *serviceDeps) Survey(ctx context.Context) *inspect.Survey {
+func (s *serviceDeps) QueryAllNodes(ctx context.Context) *inspect.NodeStatuses {
 	return s.broker.StatusReporter.QueryAllNodes(withRequestOrigin(ctx))
 }
 

@@ -28,7 +28,7 @@ import (
 )
 
 // These constants set the sizes, limits and timeouts of a connection. The maximum size of a
-// request other than Produce follows from broker.Direct.RequestBytesMax.
+// request other than Produce follows from broker.Local.RequestBytesMax.
 const (
 	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix

@@ -50,7 +50,7 @@ func (h *recordHandler) deletePartitionRecords(
 		return -1, handler.CodeOf(err)
 	}
 
-	led, err := h.broker.LedByID(topic.GetTopicId(), p.Partition)
+	led, err := h.broker.LeaderPartitionByID(topic.GetTopicId(), p.Partition)
 	if err != nil {
 		return -1, handler.CodeOf(err)
 	}

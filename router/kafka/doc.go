@@ -1,4 +1,4 @@
-// Package kafka serves the Kafka protocol. It is an adapter over broker.Direct, and shares the
+// Package kafka serves the Kafka protocol. It is an adapter over broker.Local, and shares the
 // broker core with the gRPC services. Kafka clients find partition leaders themselves, so a request
 // for a partition that this node does not lead is rejected, never forwarded.
 //

@@ -23,8 +23,10 @@ var (
 //
 // A clientEpoch of -1 or 0 skips the check. Some clients leave the field at 0, which works in Kafka
 // for a new topic. In multiraftd, the epoch is the Raft term and is never 0.
-func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientEpoch int32) (*broker.Led, error) {
-	led, err := h.broker.Led(topic, partition)
+func (h *recordHandler) findLeaderAndCheckEpoch(
+	topic string, partition, clientEpoch int32,
+) (*broker.LeaderPartition, error) {
+	led, err := h.broker.LeaderPartition(topic, partition)
 	switch {
 	case err != nil || clientEpoch == -1 || clientEpoch == 0:
 		return led, err

@@ -40,7 +40,7 @@ func (s *deferralSwitch) isPaused() bool {
 
 // deferRead reports whether it has given r a deferred read of at most limit bytes.
 func (f *activeFetch) deferRead(ctx context.Context, replica partitionReader, r *fetchResult, limit int) (bool, error) {
-	led, isLeader := replica.(*broker.Led)
+	led, isLeader := replica.(*broker.LeaderPartition)
 	if !isLeader || f.inMemoryRecordBytes < max(readBytesBeforeDeferring, f.bytesMin) ||
 		limit < deferredBytesMin || limit > deferredBytesMax || f.conn.listener.server.deferral.isPaused() {
 		return false, nil

@@ -11,7 +11,9 @@ import (
 // checkAheadOfMirror reports whether the fetch offset is above the end of a topic that still
 // follows its source, and in that case sets the offsets of r. The copier may yet store that offset,
 // so the consumer must wait. OFFSET_OUT_OF_RANGE would make it reset its position.
-func checkAheadOfMirror(ctx context.Context, topic *metav1.Topic, led *broker.Led, r *fetchResult) (bool, error) {
+func checkAheadOfMirror(
+	ctx context.Context, topic *metav1.Topic, led *broker.LeaderPartition, r *fetchResult,
+) (bool, error) {
 	if !metadata.IsFollowing(topic) {
 		return false, nil
 	}

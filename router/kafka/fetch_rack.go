@@ -55,7 +55,7 @@ func (f *activeFetch) locateConsumer() consumerLocation {
 // suitable one. It sets r.preferredReplica and leaves r without records. It validates the fetch
 // offset first, because only the leader can do that reliably.
 func (f *activeFetch) redirectToFollower(
-	ctx context.Context, led *broker.Led, r *fetchResult,
+	ctx context.Context, led *broker.LeaderPartition, r *fetchResult,
 ) (redirected bool, err error) {
 	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
 		_, hasAddress := f.metadataLookup.BrokerForNode(n)

@@ -125,7 +125,7 @@ func lookUpOffsets(
 // error. If lookupErr is set, the partition has no leader here.
 func lookUpPartitionOffset(
 	ctx context.Context,
-	led *broker.Led, lookupErr error,
+	led *broker.LeaderPartition, lookupErr error,
 	requested kmsg.ListOffsetsRequestTopicPartition,
 	committedOnly bool,
 ) kmsg.ListOffsetsResponseTopicPartition {
@@ -169,7 +169,7 @@ func lookUpPartitionOffset(
 }
 
 func lookUpLogStartOrEnd(
-	ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64,
+	ctx context.Context, led *broker.LeaderPartition, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64,
 ) error {
 	b, err := led.CurrentOffsets(ctx)
 	if err != nil {
@@ -194,7 +194,7 @@ func lookUpLogStartOrEnd(
 }
 
 func lookUpOffsetByTimestamp(
-	ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, millis int64,
+	ctx context.Context, led *broker.LeaderPartition, result *kmsg.ListOffsetsResponseTopicPartition, millis int64,
 ) error {
 	var found partition.Timed
 	var ok bool

@@ -22,7 +22,7 @@ import (
 type listener struct {
 	server             *Server
 	security           *ListenerSecurity
-	broker             *broker.Direct
+	broker             *broker.Local
 	supportedAPIs      apiTable
 	stuckClientWatcher *stuckclient.Watcher
 

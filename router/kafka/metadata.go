@@ -20,7 +20,7 @@ import (
 // metadataHandler serves the requests that describe the cluster and locate leaders and
 // coordinators.
 type metadataHandler struct {
-	broker           *broker.Direct
+	broker           *broker.Local
 	authorizer       *handler.Authorizer
 	metadataLookup   *handler.MetadataLookup
 	topicHandler     *admin.TopicHandler // auto-creates missing topics
@@ -92,7 +92,7 @@ func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Top
 
 // awaitLeader waits until a partition has a leader or the deadline has passed, and returns the
 // partition's state.
-func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, deadline time.Time) broker.Partition {
+func awaitLeader(ctx context.Context, b *broker.Local, p *metav1.Partition, deadline time.Time) broker.Partition {
 	for {
 		partition := b.Partition(p)
 		if partition.Node != 0 || !time.Now().Before(deadline) {

@@ -22,7 +22,7 @@ import (
 
 // recordHandler serves the requests that write, read and delete records, and look up offsets.
 type recordHandler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 
@@ -82,7 +82,7 @@ type pendingProduceTopic struct {
 // pendingProduceBatch is one record batch of a Produce request that is being appended.
 type pendingProduceBatch struct {
 	partition       int32
-	localLeader     *broker.Led // nil unless this node leads the partition
+	localLeader     *broker.LeaderPartition // nil unless this node leads the partition
 	inFlightAppend  *broker.Appending
 	err             error // set if the append could not start, or has failed
 	isSingleV2Batch bool  // the partition's data is exactly one batch of the current format
@@ -197,7 +197,7 @@ func (h *recordHandler) startProduce(
 			}
 
 			if b.err == nil {
-				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
+				b.localLeader, b.err = h.broker.LeaderPartitionByID(pending.topic.GetTopicId(), p.Partition)
 			}
 			if b.err == nil {
 				b.err = rejections[batchPosition{i, j}]

@@ -32,7 +32,7 @@ const (
 
 // Config holds the dependencies and settings of a Server.
 type Config struct {
-	Broker *broker.Direct
+	Broker *broker.Local
 	// Listeners has one element for each of the node's Kafka addresses, in the same order.
 	Listeners []ListenerSecurity
 	// AccessGate authorizes requests, and PasswordAuthenticator authenticates users.

@@ -30,7 +30,7 @@ func (closingListener) Close() error { return nil }
 func TestServeClosesConnAcceptedDuringClose(t *testing.T) {
 	brokertest.Run(t, brokertest.Options{}, func(t *testing.T, f *brokertest.Fixture) {
 		s := NewServer(Config{
-			Broker: f.NewDirect(1 << 20), Listeners: []ListenerSecurity{{}}, ConnectionsMax: 10,
+			Broker: f.NewLocal(1 << 20), Listeners: []ListenerSecurity{{}}, ConnectionsMax: 10,
 			LoadSheddingCounters: new(guard.Counters), Logger: slog.New(slog.DiscardHandler),
 		})
 		accepted, client := net.Pipe()

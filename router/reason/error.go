@@ -34,7 +34,7 @@ func (e *Error) Error() string { return e.Message }
 var ToGRPCStatusError func(*Error) error
 
 // As lets errors.As and status.FromError find the gRPC status of e. This is for in-process callers
-// of router.Services.Direct, which may expect every error to have a gRPC status.
+// of router.Services.Local, which may expect every error to have a gRPC status.
 func (e *Error) As(target any) bool {
 	return ToGRPCStatusError != nil && errors.As(ToGRPCStatusError(e), target)
 }

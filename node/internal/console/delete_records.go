@@ -121,7 +121,7 @@ func (a topicAdminPages) awaitLocalDeletions(ctx context.Context, t *metav1.Topi
 	defer cancel()
 
 	isPending := func(d recordDeletion) bool {
-		local, ok := a.console.cfg.Services.Standing(raftcore.GroupID(t.GetPartitions()[d.partition].GetGroupId()))
+		local, ok := a.console.cfg.Services.GroupSummary(raftcore.GroupID(t.GetPartitions()[d.partition].GetGroupId()))
 		return ok && local.Start < d.before
 	}
 	for slices.ContainsFunc(deletions, isPending) && sleep.For(ctx, 5*time.Millisecond) {

@@ -31,7 +31,7 @@ type clusterEvent struct {
 // endOffsetsSample holds the end offsets and leaders of Raft groups at one time.
 type endOffsetsSample struct {
 	at                time.Time
-	raftGroupStatuses []inspect.Standing // sorted by Raft group ID
+	raftGroupStatuses []inspect.GroupSummary // sorted by Raft group ID
 }
 
 // activityHistory holds the recent cluster events and end offsets that this node has observed.
@@ -52,7 +52,7 @@ type activityHistory struct {
 // updateActivityHistory samples the node's local state and records the changes. It queries no other
 // node.
 func (c *Console) updateActivityHistory(now time.Time) {
-	here := endOffsetsSample{now, c.cfg.Services.StandingHere()}
+	here := endOffsetsSample{now, c.cfg.Services.LocalGroupSummaries()}
 	l := &c.history
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +113,7 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 // recordLeaderChanges adds events for the Raft groups whose leader has changed. Raft groups with
 // the same old leader, new leader and reason share one event.
 func (l *activityHistory) recordLeaderChanges(
-	before, now []inspect.Standing, at time.Time, reasonOf func(raftcore.GroupID) leadership.Reason,
+	before, now []inspect.GroupSummary, at time.Time, reasonOf func(raftcore.GroupID) leadership.Reason,
 ) {
 	type move struct {
 		from, to raftcore.NodeID

@@ -74,8 +74,8 @@ const (
 // replicaRow is one replica on a node.
 type replicaRow struct {
 	partitionName
-	inspect.Standing
-	HasStatus bool   // Standing is known
+	inspect.GroupSummary
+	HasStatus bool   // GroupSummary is known
 	State     string // empty if the replica has not been queried yet
 }
 
@@ -124,7 +124,7 @@ func (p *nodePage) collectReplicas(meta *metadata.State, stats *clusterStats) (r
 		}
 
 		row := replicaRow{partitionName: partitionNameOf(meta, g.Group)}
-		row.Standing, row.HasStatus = findRaftGroupStatus(stats.raftGroupStatuses, g.ID)
+		row.GroupSummary, row.HasStatus = findRaftGroupStatus(stats.raftGroupStatuses, g.ID)
 		isOutOfSync := slices.Contains(stats.outOfSyncNodes[g.ID], id)
 		switch {
 		case row.IsDeleted: // the replica does not run, so it has no state

@@ -21,7 +21,7 @@ type clusterStats struct {
 	LeaderlessPartitions int
 	RecordsPerSecond     float64
 	Bytes                int64
-	raftGroupStatuses    []inspect.Standing // sorted by Raft group ID
+	raftGroupStatuses    []inspect.GroupSummary // sorted by Raft group ID
 	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
 	remoteBytes          map[raftcore.GroupID]int64
 	oldestTransactions   map[raftcore.GroupID]*multiraftv1.OldestTransaction
@@ -61,7 +61,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	// Read the metadata before querying the nodes. Otherwise a topic created in between would have
 	// no replica statuses, and its partitions would count as leaderless.
 	meta := c.cfg.Meta()
-	found := c.cfg.Services.Survey(ctx)
+	found := c.cfg.Services.QueryAllNodes(ctx)
 	now.raftGroupStatuses = found.Groups
 
 	before := c.history.addClusterOffsetSample(now)
@@ -145,12 +145,12 @@ func (f *clusterStats) statsOf(t *metav1.Topic) topicStats {
 	return topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1}
 }
 
-func findRaftGroupStatus(all []inspect.Standing, g raftcore.GroupID) (inspect.Standing, bool) {
-	i, ok := slices.BinarySearchFunc(all, g, func(st inspect.Standing, id raftcore.GroupID) int {
+func findRaftGroupStatus(all []inspect.GroupSummary, g raftcore.GroupID) (inspect.GroupSummary, bool) {
+	i, ok := slices.BinarySearchFunc(all, g, func(st inspect.GroupSummary, id raftcore.GroupID) int {
 		return cmp.Compare(st.Group, id)
 	})
 	if !ok {
-		return inspect.Standing{}, false
+		return inspect.GroupSummary{}, false
 	}
 	return all[i], true
 }

@@ -46,7 +46,7 @@ type topicPage struct {
 const partitionsMax = 1000
 
 type partitionStatus struct {
-	inspect.Standing
+	inspect.GroupSummary
 	PartitionNumber uint32
 	Replicas        []replicaStatus
 	InSyncCount     int
@@ -216,10 +216,10 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 		id := raftcore.GroupID(placed.GetGroupId())
 		p := &all[i]
 		p.PartitionNumber = uint32(i)
-		p.Standing, p.hasLocalReplica = c.cfg.Services.Standing(id)
+		p.GroupSummary, p.hasLocalReplica = c.cfg.Services.GroupSummary(id)
 		p.HasStatus = p.hasLocalReplica
 		if !p.HasStatus {
-			p.Standing, p.HasStatus = findRaftGroupStatus(cached.raftGroupStatuses, id)
+			p.GroupSummary, p.HasStatus = findRaftGroupStatus(cached.raftGroupStatuses, id)
 			p.OldestTransaction = cached.oldestTransactions[id]
 		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
 			p.lastStableOffsetLag = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)

@@ -47,11 +47,11 @@ type Admin struct {
 	Packs     *PackAdmin
 	Nodes     *NodeAdmin
 	Access    *AccessAdmin
-	Direct    *Direct
+	Local     *Local
 }
 
-// Direct presents the admin operations to protocols such as Kafka. broker.Direct embeds it.
-type Direct struct {
+// Local presents the admin operations to protocols such as Kafka. broker.Local embeds it.
+type Local struct {
 	deps  *Deps
 	admin *Admin
 }
@@ -65,6 +65,6 @@ func New(d *Deps) *Admin {
 		Nodes:     &NodeAdmin{deps: d, removalSlot: make(chan struct{}, 1)},
 		Access:    &AccessAdmin{deps: d},
 	}
-	a.Direct = &Direct{deps: d, admin: a}
+	a.Local = &Local{deps: d, admin: a}
 	return a
 }

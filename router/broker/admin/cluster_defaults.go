@@ -128,7 +128,7 @@ func (s *TopicAdmin) withTieringDefaults(
 
 // AlterClusterDefaults sets or resets cluster-wide defaults. With validateOnly, it only checks the
 // changes.
-func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.TopicSetting, validateOnly bool) error {
+func (d *Local) AlterClusterDefaults(ctx context.Context, changes []*metav1.TopicSetting, validateOnly bool) error {
 	if validateOnly {
 		_, err := d.admin.Topics.validateDefaultChanges(changes)
 		return err
@@ -141,7 +141,7 @@ func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.Top
 
 // CurrentDefaults returns the cluster-wide defaults for a new topic. It asks the metadata leader,
 // because this node may not yet have applied a change that another node has acknowledged.
-func (d *Direct) CurrentDefaults(ctx context.Context) (map[string]string, error) {
+func (d *Local) CurrentDefaults(ctx context.Context) (map[string]string, error) {
 	resp, err := d.admin.Topics.DescribeClusterDefaults(ctx, new(multiraftv1.DescribeClusterDefaultsRequest))
 	return resp.GetDefaults(), err
 }

@@ -15,12 +15,12 @@ import (
 // with this node's identity, so the caller must authorize it.
 
 // Users lists all users, without their credentials.
-func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+func (d *Local) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
 	return d.admin.Access.ListUsers(access.ContextWithoutCaller(ctx), &multiraftv1.ListUsersRequest{})
 }
 
 // Rules lists all ACLs.
-func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
+func (d *Local) Rules(ctx context.Context) (all []acl.Rule, err error) {
 	resp, err := d.admin.Access.ListRules(access.ContextWithoutCaller(ctx), &multiraftv1.ListRulesRequest{})
 	if err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 }
 
 // ChangeRules adds and removes ACLs in one atomic change.
-func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
+func (d *Local) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
 	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
 		resp, err := d.admin.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{
 			Add:    toAPIAccessRules(add),
@@ -45,7 +45,7 @@ func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error 
 }
 
 // AlterUser changes a user's credentials and quotas.
-func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
+func (d *Local) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
 	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
 		resp, err := d.admin.Access.AlterUser(ctx, req)
 		return resp.GetRevision(), err
@@ -53,12 +53,12 @@ func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserReques
 }
 
 // CheckQuotaChange returns an error if AlterQuota would reject the change.
-func (d *Direct) CheckQuotaChange(c quotaspec.Change) error {
+func (d *Local) CheckQuotaChange(c quotaspec.Change) error {
 	return d.admin.Access.checkQuotaChange(c)
 }
 
 // AlterQuota sets or removes limits of a user, a client ID or both.
-func (d *Direct) AlterQuota(ctx context.Context, c quotaspec.Change) error {
+func (d *Local) AlterQuota(ctx context.Context, c quotaspec.Change) error {
 	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
 		resp, err := d.admin.Access.AlterQuota(ctx, &multiraftv1.AlterQuotaRequest{Quota: c.ToAPI()})
 		return resp.GetRevision(), err

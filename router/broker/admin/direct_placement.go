@@ -9,7 +9,7 @@ import (
 
 // TransferLeader transfers a partition's leadership to a node and returns once that node is the
 // leader.
-func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int32, to raftcore.NodeID) error {
+func (d *Local) TransferLeader(ctx context.Context, topic string, partition int32, to raftcore.NodeID) error {
 	_, err := d.admin.Placement.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{
 		Topic:     topic,
 		Partition: uint32(partition),
@@ -21,7 +21,7 @@ func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int
 // Move reassigns a partition to the given nodes, replacing any move in progress. If nodes is empty,
 // it cancels the move in progress. It returns once the change is visible on this node, without
 // waiting for the move to finish.
-func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes []uint64) error {
+func (d *Local) Move(ctx context.Context, topic string, partition int32, nodes []uint64) error {
 	resp, err := d.admin.Placement.MovePartition(ctx, &multiraftv1.MovePartitionRequest{
 		Topic:     topic,
 		Partition: uint32(partition),

@@ -28,7 +28,7 @@ type QuorumMember struct {
 // MetadataQuorum queries the leader of the metadata Raft group for the progress of its members.
 // During an election, it waits for a new leader until ctx ends. The caller is responsible for
 // authorization.
-func (d *Direct) MetadataQuorum(ctx context.Context) (q Quorum, err error) {
+func (d *Local) MetadataQuorum(ctx context.Context) (q Quorum, err error) {
 	req := &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}, Detail: true}
 	var queryErr error // the error of the most recent failed query, if any
 	if d.deps.CallTracker.PollUntil(ctx, func() (found bool) {

@@ -19,7 +19,7 @@ import (
 
 // TopicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
 // its replication factor.
-func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
+func (d *Local) TopicProperties(c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
 	return topicValidationProperties(d.deps, c, replicas)
 }
 
@@ -38,7 +38,7 @@ type TopicSpec struct {
 
 // CreateTopicFromSpec is like CreateTopic, but also returns the topic ID. Before it fails with
 // reason.TopicExists, it waits until the existing topic is visible on this node.
-func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID uint64, err error) {
+func (d *Local) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID uint64, err error) {
 	requestID := uuid.New()
 	resp, err := d.admin.Topics.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
 		Name:        t.Name,
@@ -68,7 +68,7 @@ func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID 
 // blocked for every name.
 //
 // The caller must have checked that the client may create these topics.
-func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreateBlock) (overflowed bool, err error) {
+func (d *Local) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreateBlock) (overflowed bool, err error) {
 	for chunk := range slices.Chunk(blocks, metadata.AutoCreateBlocksPerCommandMax) {
 		req := &multiraftv1.BlockAutoCreateRequest{}
 		for _, b := range chunk {
@@ -100,7 +100,7 @@ func truncateAndSanitize(text string, bytesMax int) string {
 }
 
 // AlterTopic changes a topic's configs and waits until the change is visible on this node.
-func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*metav1.TopicSetting) error {
+func (d *Local) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*metav1.TopicSetting) error {
 	resp, err := d.admin.Topics.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 		Topic:    &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()},
 		Settings: toAPISettings(changes),
@@ -125,7 +125,7 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 
 // DeleteTopic deletes a topic and waits until the deletion is visible on this node. It fails with
 // reason.UnknownTopic if another request has deleted the topic first.
-func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
+func (d *Local) DeleteTopic(ctx context.Context, topicID uint64) error {
 	resp, err := d.admin.Topics.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 		Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: topicID},
 	})
@@ -143,7 +143,7 @@ func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
 // AddAssignedPartitions increases a topic's partition count and waits until the new partitions have
 // leaders or ctx is about to expire. It fails with reason.InvalidArgument if the topic already has
 // that many partitions. all, if not nil, lists the nodes of the new partitions.
-func (d *Direct) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, partitions uint32, all Assignments) error {
+func (d *Local) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, partitions uint32, all Assignments) error {
 	resp, err := d.admin.Topics.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{
 		Topic:       &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()},
 		Partitions:  partitions,

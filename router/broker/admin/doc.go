@@ -4,7 +4,7 @@
 // A new operation is one method on the type of its area, such as [PlacementAdmin.UnpinPartitions].
 // The method registers the call with the CallTracker, validates the request, and proposes its
 // command inside request.RunAtLeader. If Kafka needs the operation in another form, add a method to
-// [Direct]. Neither method needs a change in package broker.
+// [Local]. Neither method needs a change in package broker.
 //
 // The protocol adapters check the ACLs before they call an operation.
 package admin

@@ -33,7 +33,7 @@ func toMetadataAssignments(all Assignments) (converted []*metav1.ReplicaAssignme
 
 // ValidateAssignments checks, from local state, that the assigned partitions can be created and
 // can elect leaders. The arguments are those of [metadata.ValidateAssignments].
-func (d *Direct) ValidateAssignments(t *metav1.Topic, partitionCount uint32, all Assignments) error {
+func (d *Local) ValidateAssignments(t *metav1.Topic, partitionCount uint32, all Assignments) error {
 	meta := d.deps.Backend.Table().Meta
 	if err := meta.ValidateAssignments(t, partitionCount, toMetadataAssignments(all)); err != nil {
 		return err

@@ -76,7 +76,7 @@ func partitionToResolve(p *metav1.Partition) *multiraftv1.PartitionInfo {
 
 // awaitLocalLeaders waits until this node knows the leaders of a topic's partitions from first on, so
 // that its next Metadata response names them. The caller knows that they have been elected.
-func (d *Direct) awaitLocalLeaders(ctx context.Context, topicID uint64, first int) {
+func (d *Local) awaitLocalLeaders(ctx context.Context, topicID uint64, first int) {
 	ctx, cancel := withResponseMargin(ctx)
 	defer cancel()
 	ctx, cancel = context.WithTimeout(ctx, localMetadataWaitMax)

@@ -322,9 +322,9 @@ var raftProgressStateToAPI = map[raftcore.MemberState]multiraftv1.MemberState{
 	raftcore.MemberSnapshot:  multiraftv1.MemberState_MEMBER_STATE_SNAPSHOT,
 }
 
-// Standing is a status summary of one Raft group, small enough to list for thousands of Raft
+// GroupSummary is a status summary of one Raft group, small enough to list for thousands of Raft
 // groups.
-type Standing struct {
+type GroupSummary struct {
 	Group      raftcore.GroupID
 	Leader     raftcore.NodeID // 0 if no leader is known
 	Start, End int64           // log start offset and high watermark (exclusive)
@@ -333,17 +333,17 @@ type Standing struct {
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
 // replica is running. It does not query other nodes.
-func (s *Collector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
+func (s *Collector) RaftGroupSummary(g raftcore.GroupID) (GroupSummary, bool) {
 	h, ok := s.backend.Table().Replica(g)
 	if !ok {
-		return Standing{}, false
+		return GroupSummary{}, false
 	}
 
 	st := h.Status.Load()
 	if st == nil || st.Failure != "" {
-		return Standing{}, false
+		return GroupSummary{}, false
 	}
-	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
+	return GroupSummary{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
 }
 
 // reachableAndDeadPeers returns the nodes from which this node has recently received a message, and

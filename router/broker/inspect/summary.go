@@ -15,7 +15,7 @@ import (
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
 // replica is running. It does not query other nodes.
-func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
+func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (GroupSummary, bool) {
 	return s.statusCollector.RaftGroupSummary(g)
 }
 
@@ -42,9 +42,9 @@ func (s *StatusReporter) OldestTransaction(g raftcore.GroupID) *multiraftv1.Olde
 
 // LocalRaftGroupSummaries returns the status summaries of all running local replicas, sorted by
 // Raft group.
-func (s *StatusReporter) LocalRaftGroupSummaries() []Standing {
+func (s *StatusReporter) LocalRaftGroupSummaries() []GroupSummary {
 	groups := s.deps.Backend.Table().Groups()
-	all := make([]Standing, 0, len(groups))
+	all := make([]GroupSummary, 0, len(groups))
 	for _, g := range groups {
 		if st, ok := s.statusCollector.RaftGroupSummary(g); ok {
 			all = append(all, st)
@@ -53,12 +53,12 @@ func (s *StatusReporter) LocalRaftGroupSummaries() []Standing {
 	return all
 }
 
-// Survey is the result of a status query to all nodes.
-type Survey struct {
+// NodeStatuses is the result of a status query to all nodes.
+type NodeStatuses struct {
 	// Nodes holds the status of each node that responded, without its replica list.
 	Nodes map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// Groups has a summary of every Raft group that any node reported, sorted by group ID.
-	Groups []Standing
+	Groups []GroupSummary
 	// OutOfSync lists, by Raft group, the member nodes that run no replica or whose replica lags
 	// behind the leader. A Raft group without such members has no entry.
 	OutOfSync map[raftcore.GroupID][]raftcore.NodeID
@@ -71,9 +71,9 @@ type Survey struct {
 
 // QueryAllNodes asks every live node for its status and the status of its replicas. It runs with
 // this node's permissions, so the caller must check ACLs before showing the result to a client.
-func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
+func (s *StatusReporter) QueryAllNodes(ctx context.Context) *NodeStatuses {
 	meta := s.deps.Backend.Table().Meta
-	found := &Survey{
+	found := &NodeStatuses{
 		Groups:             s.LocalRaftGroupSummaries(),
 		OldestTransactions: map[raftcore.GroupID]*multiraftv1.OldestTransaction{},
 		RemoteBytes:        map[raftcore.GroupID]int64{},
@@ -82,7 +82,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 			return s.statusCollector.QueryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
 		})
-	var others []Standing
+	var others []GroupSummary
 
 	running := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	disks := map[raftcore.NodeID]multiraftv1.DiskSpace{}
@@ -101,11 +101,11 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 				found.RemoteBytes[g] = t.GetRemoteBytes()
 			}
 
-			_, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int {
+			_, local := slices.BinarySearchFunc(found.Groups, g, func(st GroupSummary, id raftcore.GroupID) int {
 				return cmp.Compare(st.Group, id)
 			})
 			if !local {
-				others = append(others, Standing{
+				others = append(others, GroupSummary{
 					g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes(),
 				})
 			}
@@ -164,10 +164,10 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
 
 // mergeRaftGroupSummaries merges two lists of replica summaries. For each Raft group, it keeps the
 // summary with the largest high watermark.
-func mergeRaftGroupSummaries(local, remote []Standing) []Standing {
+func mergeRaftGroupSummaries(local, remote []GroupSummary) []GroupSummary {
 	all := append(local, remote...)
-	slices.SortFunc(all, func(a, b Standing) int {
+	slices.SortFunc(all, func(a, b GroupSummary) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(b.End, a.End))
 	})
-	return slices.CompactFunc(all, func(a, b Standing) bool { return a.Group == b.Group })
+	return slices.CompactFunc(all, func(a, b GroupSummary) bool { return a.Group == b.Group })
 }

@@ -13,7 +13,7 @@ import (
 
 // SecurityHandler describes and alters ACLs, SCRAM credentials and quotas.
 type SecurityHandler struct {
-	broker     *broker.Direct
+	broker     *broker.Local
 	authorizer *handler.Authorizer
 }
 

@@ -22,7 +22,7 @@ import (
 
 // ConfigHandler describes and alters the configs of topics, share groups and brokers.
 type ConfigHandler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 	serverConfig   ServerConfig

@@ -28,7 +28,7 @@ type ServerConfig struct {
 
 // NewHandlers returns the admin request handlers of one Kafka address.
 func NewHandlers(
-	b *broker.Direct, auth *handler.Authorizer, lookup *handler.MetadataLookup, cfg ServerConfig, logger *slog.Logger,
+	b *broker.Local, auth *handler.Authorizer, lookup *handler.MetadataLookup, cfg ServerConfig, logger *slog.Logger,
 ) Handlers {
 	return Handlers{
 		Topics:    &TopicHandler{broker: b, authorizer: auth, metadataLookup: lookup, logger: logger},
@@ -41,7 +41,7 @@ func NewHandlers(
 
 // ClusterHandler serves the requests about the metadata quorum and the node's log directory.
 type ClusterHandler struct {
-	broker     *broker.Direct
+	broker     *broker.Local
 	authorizer *handler.Authorizer
 	dataDir    string
 }

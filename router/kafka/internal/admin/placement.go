@@ -21,7 +21,7 @@ import (
 
 // PlacementHandler serves leader elections and partition reassignments.
 type PlacementHandler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 }

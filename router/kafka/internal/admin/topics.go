@@ -27,7 +27,7 @@ import (
 // TopicHandler creates and deletes topics, and adds partitions. Like Kafka, it first validates all
 // topics of a request, and then changes the valid ones.
 type TopicHandler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 	logger         *slog.Logger

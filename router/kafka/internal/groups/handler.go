@@ -11,7 +11,7 @@ import (
 
 // Handler serves consumer group membership, committed offsets and group administration.
 type Handler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 	shareGroups    ShareGroups
@@ -27,7 +27,7 @@ type ShareGroups interface {
 
 // NewHandler returns the consumer group handler of one Kafka address.
 func NewHandler(
-	b *broker.Direct, authorizer *handler.Authorizer, lookup *handler.MetadataLookup, shares ShareGroups,
+	b *broker.Local, authorizer *handler.Authorizer, lookup *handler.MetadataLookup, shares ShareGroups,
 ) *Handler {
 	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup, shareGroups: shares}
 }

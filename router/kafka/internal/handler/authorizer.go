@@ -16,7 +16,7 @@ import (
 // caller may not describe. The context of each call identifies the caller.
 type Authorizer struct {
 	AccessGate     *access.Gate
-	broker         *broker.Direct
+	broker         *broker.Local
 	metadataLookup *MetadataLookup
 	requiredOpsFor func(kmsg.Request) RequiredOps // returns the operations that each request type requires
 }
@@ -24,7 +24,7 @@ type Authorizer struct {
 // NewAuthorizer returns an Authorizer that requires the operations that requiredOpsFor returns for
 // a request.
 func NewAuthorizer(
-	gate *access.Gate, b *broker.Direct, lookup *MetadataLookup, requiredOpsFor func(kmsg.Request) RequiredOps,
+	gate *access.Gate, b *broker.Local, lookup *MetadataLookup, requiredOpsFor func(kmsg.Request) RequiredOps,
 ) *Authorizer {
 	return &Authorizer{AccessGate: gate, broker: b, metadataLookup: lookup, requiredOpsFor: requiredOpsFor}
 }

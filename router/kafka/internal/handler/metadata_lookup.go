@@ -23,13 +23,13 @@ import (
 // MetadataLookup looks up topics, partitions and brokers in the cluster metadata, by the names and
 // IDs that Kafka uses.
 type MetadataLookup struct {
-	broker *broker.Direct
+	broker *broker.Local
 	// listenerIndex is the index of the client's listener among this node's Kafka addresses.
 	listenerIndex int
 }
 
 // NewMetadataLookup returns a lookup for the clients of this node's listener with the given index.
-func NewMetadataLookup(b *broker.Direct, listenerIndex int) *MetadataLookup {
+func NewMetadataLookup(b *broker.Local, listenerIndex int) *MetadataLookup {
 	return &MetadataLookup{broker: b, listenerIndex: listenerIndex}
 }
 

@@ -19,14 +19,14 @@ const requestTimeout = 25 * time.Second
 
 // Admin serves the administration of share groups.
 type Admin struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 	members        *Members
 }
 
 // NewAdmin returns the handler of one Kafka address.
-func NewAdmin(b *broker.Direct, auth *handler.Authorizer, lookup *handler.MetadataLookup, m *Members) *Admin {
+func NewAdmin(b *broker.Local, auth *handler.Authorizer, lookup *handler.MetadataLookup, m *Members) *Admin {
 	return &Admin{broker: b, authorizer: auth, metadataLookup: lookup, members: m}
 }
 

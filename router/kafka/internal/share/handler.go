@@ -21,7 +21,7 @@ var defaultConfig, _ = share.ParseConfig(nil) // the defaults are valid
 
 // Handler serves the share consumers of one Kafka address.
 type Handler struct {
-	broker         *broker.Direct
+	broker         *broker.Local
 	authorizer     *handler.Authorizer
 	metadataLookup *handler.MetadataLookup
 	members        *Members
@@ -30,7 +30,7 @@ type Handler struct {
 
 // NewHandler returns a Handler. All handlers of a node must use the same members and sessions.
 func NewHandler(
-	b *broker.Direct, authorizer *handler.Authorizer, lookup *handler.MetadataLookup, members *Members,
+	b *broker.Local, authorizer *handler.Authorizer, lookup *handler.MetadataLookup, members *Members,
 	sessions *Sessions,
 ) *Handler {
 	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup, members: members, sessions: sessions}

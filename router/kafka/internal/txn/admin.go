@@ -43,7 +43,7 @@ func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProdu
 				found.Add(nil, denied)
 				continue
 			}
-			found.Add(h.broker.Led(t.Topic, p))
+			found.Add(h.broker.LeaderPartition(t.Topic, p))
 		}
 	}
 
@@ -330,7 +330,7 @@ func (w *txnAbortRequest) findTransaction(
 	case m.Committed:
 		return none, errCommitMarker
 	case w.txnStateByPartition[p] == nil:
-		led, err := w.handler.broker.Led(p.topic, p.number)
+		led, err := w.handler.broker.LeaderPartition(p.topic, p.number)
 		if err != nil {
 			return none, err
 		}

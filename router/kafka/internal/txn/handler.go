@@ -8,12 +8,12 @@ import (
 
 // Handler serves the requests of transactional producers.
 type Handler struct {
-	broker     *broker.Direct
+	broker     *broker.Local
 	authorizer *handler.Authorizer
 }
 
 // NewHandler returns the transaction handler of one Kafka address.
-func NewHandler(b *broker.Direct, authorizer *handler.Authorizer) *Handler {
+func NewHandler(b *broker.Local, authorizer *handler.Authorizer) *Handler {
 	return &Handler{broker: b, authorizer: authorizer}
 }
 
