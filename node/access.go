@@ -57,14 +57,14 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 	}
 }
 
-// NewGate returns the ACL authorizer for a node. It overwrites cfg.Meta, cfg.Informed and
+// NewAuthorizer returns the ACL authorizer for a node. It overwrites cfg.Meta, cfg.Informed and
 // cfg.CaughtUp, so that the authorizer reads the cluster metadata from core and can check whether
 // that metadata is up to date.
-func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
+func NewAuthorizer(core *dispatch.Core, cfg access.Config) *access.Authorizer {
 	cfg.Meta = func() *clustermeta.State { return core.Table().Meta }
 	cfg.Informed = core.Informed
 	cfg.CaughtUp = core.CaughtUp
-	return access.NewGate(cfg)
+	return access.NewAuthorizer(cfg)
 }
 
 // authorizationEnabled reports whether authorization is known to be enabled. Clients may then

@@ -12,7 +12,7 @@
 // the [Node.Done] channel and returns the cause from [Node.Err]. The caller decides what happens
 // next; the multiraftd command exits by default.
 //
-// [Assemble] and [NewGate] let the simulator build a node from its parts.
+// [Assemble] and [NewAuthorizer] let the simulator build a node from its parts.
 //
 // # Responsibilities
 //

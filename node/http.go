@@ -109,17 +109,17 @@ func (p *httpHandlers) newConsole() *console.Console {
 	}
 
 	return console.New(console.Config{
-		Node:     p.self.NodeID,
-		Cluster:  p.self.Cluster,
-		Version:  p.cfg.Version,
-		Services: p.grpcServices,
-		Schemas:  p.schemaRegistry,
-		SignOn:   p.signOn,
-		Gate:     p.authorizer,
-		Near:     p.checkAndAuditConsoleRequest,
-		Meta:     func() *metadata.State { return p.core.Table().Meta },
-		Alive:    func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
-		Who:      p.identifyVisitor,
+		Node:       p.self.NodeID,
+		Cluster:    p.self.Cluster,
+		Version:    p.cfg.Version,
+		Services:   p.grpcServices,
+		Schemas:    p.schemaRegistry,
+		SignOn:     p.signOn,
+		Authorizer: p.authorizer,
+		Near:       p.checkAndAuditConsoleRequest,
+		Meta:       func() *metadata.State { return p.core.Table().Meta },
+		Alive:      func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
+		Who:        p.identifyVisitor,
 	})
 }
 

@@ -153,7 +153,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
 		DataDir:               n.cfg.DataDir,
 		ProducerExpiry:        n.cfg.ProducerExpiry,
-		AccessGate:            n.authorizer,
+		Authorizer:            n.authorizer,
 		PasswordAuthenticator: n.passwordVerifier,
 		OAuthTokenChecker:     n.oauthTokenChecker,
 		ConnectionsMax:        limit,

@@ -99,7 +99,7 @@ type sharedNodeState struct {
 	storeOpened        atomic.Bool
 	actorsStarted      atomic.Bool // set once the core field may be used
 	kafkaListening     atomic.Bool
-	authorizer         *access.Gate
+	authorizer         *access.Authorizer
 	passwordVerifier   *access.Passwords
 	auditLog           *auditLog // nil if the audit log is disabled
 	quotas             *access.Quotas

@@ -18,7 +18,7 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 		Recovery:    h.self.Recovery,
 		Conn:        h.grpcServices.Inside(),
 		Meta:        func() *metadata.State { return h.core.Table().Meta },
-		Gate:        h.authorizer,
+		Authorizer:  h.authorizer,
 		Parse:       formats.Parse,
 		Logger:      h.cfg.Logger,
 		MemoryBytes: h.cfg.MemoryBytes,

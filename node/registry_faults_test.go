@@ -208,7 +208,7 @@ func TestRegistryWaitsForNodeToCatchUp(t *testing.T) {
 		isCaughtUp := func() bool { return time.Now().After(caughtUpAt) }
 
 		c := f.withFaults(func(cfg *registryapi.Config) {
-			cfg.Gate = access.NewGate(access.Config{
+			cfg.Authorizer = access.NewAuthorizer(access.Config{
 				Meta:     metadata.EmptyState,
 				Informed: isCaughtUp,
 				CaughtUp: isCaughtUp,

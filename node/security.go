@@ -83,7 +83,7 @@ func (s *securitySetup) initAccessControl() {
 	}
 
 	meta := func() *clustermeta.State { return s.core.Table().Meta }
-	s.authorizer = NewGate(s.core, cfg)
+	s.authorizer = NewAuthorizer(s.core, cfg)
 	s.passwordVerifier = access.NewPasswords(meta)
 	s.quotas = access.NewQuotas(meta, time.Now, &s.counters.quotas)
 }

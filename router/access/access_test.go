@@ -88,8 +88,8 @@ var ordersTopic = acl.Resource{Kind: acl.Topic, Name: "orders"}
 
 func TestGateAllowsAllWhenDisabled(t *testing.T) {
 	c := newTestMetadata(t)
-	var none *Gate
-	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.machine.State})} {
+	var none *Authorizer
+	for _, g := range []*Authorizer{none, NewAuthorizer(Config{}), NewAuthorizer(Config{Meta: c.machine.State})} {
 		if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Write, ordersTopic); err != nil {
 			t.Errorf("May(write) with authorization disabled = %v, want nil", err)
 		}
@@ -105,8 +105,9 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	var noted []string
 
 	informed := true
-	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
-		Noted: func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
+	g := NewAuthorizer(Config{Meta: c.machine.State, Admins: []string{"User:root"},
+		Informed: func() bool { return informed },
+		Noted:    func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
 	as := func(user string) context.Context {
 		return ContextWithCaller(t.Context(), Caller{User: user, Host: "10.0.0.1"})
 	}
@@ -149,7 +150,7 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 
 func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	c := newTestMetadata(t)
-	g := NewGate(Config{Meta: c.machine.State, Insists: true})
+	g := NewAuthorizer(Config{Meta: c.machine.State, Insists: true})
 	if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
 		t.Error("anonymous May(read) with forced authorization = nil, want a denial")
 	}
@@ -167,7 +168,7 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	c := newTestMetadata(t)
 	caughtUp := false
-	g := NewGate(Config{
+	g := NewAuthorizer(Config{
 		Meta:     c.machine.State,
 		Informed: func() bool { return caughtUp },
 		CaughtUp: func() bool { return caughtUp },
@@ -246,7 +247,7 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	})
 
 	p := NewPasswords(c.machine.State)
-	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
+	g := NewAuthorizer(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {
 		t.Fatal(err)
@@ -276,7 +277,7 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 
 func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 	informed := true
-	g := NewGate(Config{
+	g := NewAuthorizer(Config{
 		Meta:     newTestMetadata(t).machine.State,
 		Insists:  true,
 		Informed: func() bool { return informed },
@@ -329,7 +330,7 @@ func TestDenialShortensOverlongName(t *testing.T) {
 
 func TestGateAllowsIfNodeCatchesUpDuringCheck(t *testing.T) {
 	caughtUp := false
-	g := NewGate(Config{
+	g := NewAuthorizer(Config{
 		Meta:     newTestMetadata(t).machine.State,
 		CaughtUp: func() bool { return caughtUp },
 		Informed: func() bool {

@@ -19,7 +19,7 @@ func certificateHolder(t *testing.T, subject string) Caller {
 func TestAdminCertificateNeedsCommonName(t *testing.T) {
 	m := newTestMetadata(t)
 	for subject, want := range map[string]bool{"CN=root,O=Shop": true, "O=Shop": false} { // order does not matter
-		gate := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:" + subject}})
+		gate := NewAuthorizer(Config{Meta: m.machine.State, Admins: []string{"User:" + subject}})
 		if got := gate.IsAdmin(certificateHolder(t, subject)); got != want {
 			t.Errorf("IsAdmin(%s) = %t, want %t", subject, got, want)
 		}

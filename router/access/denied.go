@@ -29,7 +29,7 @@ type DeniedError struct {
 
 // resourceToGrant returns the resource that a denial names. The subject of a topic's keys or values
 // is usually granted with that topic.
-func (g *Gate) resourceToGrant(r acl.Resource) acl.Resource {
+func (g *Authorizer) resourceToGrant(r acl.Resource) acl.Resource {
 	if r.Kind != acl.Subject || !g.On() {
 		return r
 	}

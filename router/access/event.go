@@ -45,7 +45,7 @@ func isAdminOperation(op acl.Operation) bool {
 
 // Note writes an event to the audit log, through the Config.Noted callback. Use it for events that
 // the Gate does not see, such as a failed login.
-func (g *Gate) Note(e Event) {
+func (g *Authorizer) Note(e Event) {
 	if g.Audits() {
 		if e.Act != "log in" { // the user name of a failed login is only a claim
 			e.Groups = strings.Join(g.GroupsOf(e.Who), ",")
@@ -55,7 +55,7 @@ func (g *Gate) Note(e Event) {
 }
 
 // Audits reports whether the Gate has an audit log.
-func (g *Gate) Audits() bool { return g != nil && g.cfg.Noted != nil }
+func (g *Authorizer) Audits() bool { return g != nil && g.cfg.Noted != nil }
 
 type denialHandlerContextKey struct{}
 
@@ -66,7 +66,7 @@ func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Eve
 	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
 }
 
-func (g *Gate) auditDenial(ctx context.Context, on acl.Resource, e Event) {
+func (g *Authorizer) auditDenial(ctx context.Context, on acl.Resource, e Event) {
 	if handle, ok := ctx.Value(denialHandlerContextKey{}).(func(acl.Resource, Event)); ok {
 		handle(on, e)
 		return

@@ -34,15 +34,15 @@ type Config struct {
 	Noted func(Event)
 }
 
-// Gate authorizes requests. The zero value allows everything.
-type Gate struct {
+// Authorizer authorizes requests. The zero value allows everything.
+type Authorizer struct {
 	cfg               Config
 	adminCertificates []acl.DistinguishedName
 }
 
-// NewGate returns a Gate that uses cfg.
-func NewGate(cfg Config) *Gate {
-	g := &Gate{cfg: cfg}
+// NewAuthorizer returns a Gate that uses cfg.
+func NewAuthorizer(cfg Config) *Authorizer {
+	g := &Authorizer{cfg: cfg}
 	for _, admin := range cfg.Admins {
 		if name, ok := acl.DistinguishedNameOf(admin); ok {
 			g.adminCertificates = append(g.adminCertificates, name)
@@ -52,7 +52,7 @@ func NewGate(cfg Config) *Gate {
 }
 
 // On reports whether authorization is enabled. If it is not, every request is allowed.
-func (g *Gate) On() bool {
+func (g *Authorizer) On() bool {
 	if g == nil || g.cfg.Meta == nil {
 		return false
 	}
@@ -66,17 +66,17 @@ func (g *Gate) On() bool {
 }
 
 // HasCaughtUp is false while a starting node may not know the current users and passwords.
-func (g *Gate) HasCaughtUp() bool { return g == nil || g.cfg.CaughtUp == nil || g.cfg.CaughtUp() }
+func (g *Authorizer) HasCaughtUp() bool { return g == nil || g.cfg.CaughtUp == nil || g.cfg.CaughtUp() }
 
 // RequiresAuthentication reports whether the cluster rejects unauthenticated clients.
-func (g *Gate) RequiresAuthentication() bool {
+func (g *Authorizer) RequiresAuthentication() bool {
 	return g != nil && g.cfg.Meta != nil && g.cfg.Meta().Access().AuthenticationRequired()
 }
 
 // CheckAuthenticated returns a *DeniedError if the caller in ctx is anonymous and the cluster
 // requires authentication. Every protocol calls it before it serves a request, because some
 // requests need no ACL.
-func (g *Gate) CheckAuthenticated(ctx context.Context) error {
+func (g *Authorizer) CheckAuthenticated(ctx context.Context) error {
 	if !g.RequiresAuthentication() {
 		return nil
 	}
@@ -104,7 +104,7 @@ type State struct {
 
 // State returns a value that changes whenever authorization decisions may change. A caller that
 // caches a decision must call State before making that decision.
-func (g *Gate) State() State {
+func (g *Authorizer) State() State {
 	if !g.On() {
 		return State{}
 	}
@@ -117,7 +117,7 @@ func (g *Gate) State() State {
 }
 
 // StateFor is like State, for a cache that is shared by all callers with the same user name.
-func (g *Gate) StateFor(ctx context.Context) State {
+func (g *Authorizer) StateFor(ctx context.Context) State {
 	caller, _ := CallerFromContext(ctx)
 	state := g.State()
 	state.certificate, state.groups = caller.Certificate, caller.Groups
@@ -127,7 +127,9 @@ func (g *Gate) StateFor(ctx context.Context) State {
 // May returns nil if the caller in ctx may perform op on the resource, or on any of the
 // alternatives. Otherwise it returns a *DeniedError for the resource. The node itself is always
 // authorized.
-func (g *Gate) May(ctx context.Context, op acl.Operation, resource acl.Resource, alternatives ...acl.Resource) error {
+func (g *Authorizer) May(
+	ctx context.Context, op acl.Operation, resource acl.Resource, alternatives ...acl.Resource,
+) error {
 	return g.authorize(ctx, op, g.resourceToGrant(resource), func(r *acl.Rules, caller acl.Caller) acl.Decision {
 		for _, other := range alternatives {
 			if d := r.Decide(caller, op, other); d.Allowed {
@@ -139,7 +141,7 @@ func (g *Gate) May(ctx context.Context, op acl.Operation, resource acl.Resource,
 }
 
 // MayAll is like May, but requires permission for all resources of a kind, including future ones.
-func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
+func (g *Authorizer) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
 	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.AnyName},
 		func(r *acl.Rules, who acl.Caller) acl.Decision {
 			return r.Everywhere(who, op, kind)
@@ -147,14 +149,14 @@ func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) erro
 }
 
 // MaySome is like May, but requires permission for at least one resource of a kind.
-func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) error {
+func (g *Authorizer) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) error {
 	return g.authorize(ctx, op, acl.Resource{Kind: kind}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Somewhere(who, op, kind)
 	})
 }
 
 // MaySomeSubject is MaySome for subjects, which topic ACLs cover too.
-func (g *Gate) MaySomeSubject(ctx context.Context, op acl.Operation) error {
+func (g *Authorizer) MaySomeSubject(ctx context.Context, op acl.Operation) error {
 	return g.authorize(ctx, op, acl.Resource{Kind: acl.Topic}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		if d := r.Somewhere(who, op, acl.Subject); d.Allowed {
 			return d
@@ -165,7 +167,7 @@ func (g *Gate) MaySomeSubject(ctx context.Context, op acl.Operation) error {
 
 // Allows reports whether the caller in ctx may perform op on the resource, without writing an audit
 // event. Use it to filter lists, where omitting an item is not a denial.
-func (g *Gate) Allows(ctx context.Context, op acl.Operation, resource acl.Resource) bool {
+func (g *Authorizer) Allows(ctx context.Context, op acl.Operation, resource acl.Resource) bool {
 	caller, hasCaller := CallerFromContext(ctx)
 	return !g.On() || !hasCaller ||
 		g.checkAccess(caller, op, resource, func(r *acl.Rules, as acl.Caller) acl.Decision {
@@ -174,20 +176,20 @@ func (g *Gate) Allows(ctx context.Context, op acl.Operation, resource acl.Resour
 }
 
 // Sees reports whether the caller may know that the resource exists.
-func (g *Gate) Sees(ctx context.Context, resource acl.Resource) bool {
+func (g *Authorizer) Sees(ctx context.Context, resource acl.Resource) bool {
 	return g.Allows(ctx, acl.Describe, resource)
 }
 
 // CheckCurrent returns a *DeniedError for the resource if the caller's login is no longer valid or
 // the node's ACLs may be stale. In both cases Allows returns false for every resource. A list that
 // was filtered with Allows is then incomplete, and must not be sent to the client.
-func (g *Gate) CheckCurrent(ctx context.Context, resource acl.Resource) error {
+func (g *Authorizer) CheckCurrent(ctx context.Context, resource acl.Resource) error {
 	return g.authorize(ctx, acl.Describe, resource, allowAll)
 }
 
 // IsStaleFor reports whether the caller in ctx is denied everything until the metadata leader
 // confirms this node's ACLs. It writes no audit event.
-func (g *Gate) IsStaleFor(ctx context.Context) bool {
+func (g *Authorizer) IsStaleFor(ctx context.Context) bool {
 	caller, hasCaller := CallerFromContext(ctx)
 	if !g.On() || !hasCaller {
 		return false
@@ -202,7 +204,7 @@ func allowAll(*acl.Rules, acl.Caller) acl.Decision { return acl.Decision{Allowed
 // aclCheck evaluates the ACLs for one caller.
 type aclCheck func(*acl.Rules, acl.Caller) acl.Decision
 
-func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Resource, decide aclCheck) error {
+func (g *Authorizer) authorize(ctx context.Context, op acl.Operation, resource acl.Resource, decide aclCheck) error {
 	caller, hasCaller := CallerFromContext(ctx)
 	if !g.On() || !hasCaller {
 		return nil
@@ -225,7 +227,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 	return d
 }
 
-func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resource, decide aclCheck) *DeniedError {
+func (g *Authorizer) checkAccess(caller Caller, op acl.Operation, resource acl.Resource, decide aclCheck) *DeniedError {
 	if caller.Node != 0 {
 		return nil
 	}
@@ -267,17 +269,17 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 }
 
 // AdminsHash returns a hash of the set of admins.
-func (g *Gate) AdminsHash() []byte {
+func (g *Authorizer) AdminsHash() []byte {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(g.cfg.Admins)))))
 	return hash[:]
 }
 
 // IsAdmin reports whether the caller is an admin, and so needs no ACL.
-func (g *Gate) IsAdmin(caller Caller) bool { return g.isAdmin(g.aclCaller(caller)) }
+func (g *Authorizer) IsAdmin(caller Caller) bool { return g.isAdmin(g.aclCaller(caller)) }
 
 // Explain returns the authorization decision for a request, without performing the request or
 // writing an audit event. admin is true if the caller is allowed because it is an admin.
-func (g *Gate) Explain(caller Caller, op acl.Operation, resource acl.Resource) (d acl.Decision, admin bool) {
+func (g *Authorizer) Explain(caller Caller, op acl.Operation, resource acl.Resource) (d acl.Decision, admin bool) {
 	if g.IsAdmin(caller) {
 		return acl.Decision{Allowed: true}, true
 	}
@@ -285,7 +287,7 @@ func (g *Gate) Explain(caller Caller, op acl.Operation, resource acl.Resource) (
 }
 
 // ExposesTopic reports whether some user could read the records of a topic only through a copy.
-func (g *Gate) ExposesTopic(topic, copyTopic string) bool {
+func (g *Authorizer) ExposesTopic(topic, copyTopic string) bool {
 	return g.On() && g.cfg.Meta().Access().Rules().MayOnlyRead(
 		acl.Resource{Kind: acl.Topic, Name: copyTopic}, acl.Resource{Kind: acl.Topic, Name: topic}, g.cfg.Admins)
 }

@@ -77,7 +77,7 @@ func (c Caller) WithCertificate(cert *x509.Certificate) Caller {
 }
 
 // aclCallerWith returns the principals of a caller whose user has the given record, which may be nil.
-func (g *Gate) aclCallerWith(c Caller, record *metav1.User) acl.Caller {
+func (g *Authorizer) aclCallerWith(c Caller, record *metav1.User) acl.Caller {
 	who := acl.Caller{Principal: c.Principal(), Host: c.Host}
 	if c.Groups != nil {
 		who.Groups = &c.Groups.principals
@@ -90,7 +90,7 @@ func (g *Gate) aclCallerWith(c Caller, record *metav1.User) acl.Caller {
 	return who
 }
 
-func (g *Gate) aclCaller(c Caller) acl.Caller {
+func (g *Authorizer) aclCaller(c Caller) acl.Caller {
 	var record *metav1.User
 	if c.User != "" && g.cfg.Meta != nil {
 		record, _ = g.cfg.Meta().Access().User(c.User)
@@ -100,7 +100,7 @@ func (g *Gate) aclCaller(c Caller) acl.Caller {
 
 // isAdmin reports whether Config.Admins lists one of the caller's principals. An anonymous caller is never
 // an admin, even if it has a certificate, which then lacks a common name.
-func (g *Gate) isAdmin(who acl.Caller) bool {
+func (g *Authorizer) isAdmin(who acl.Caller) bool {
 	if who.Principal == acl.AnonymousPrincipal {
 		return false
 	}
@@ -112,7 +112,7 @@ func (g *Gate) isAdmin(who acl.Caller) bool {
 
 // KnownGroups returns the names of the groups that an ACL or Config.Admins names. Other groups have no
 // effect.
-func (g *Gate) KnownGroups() []string {
+func (g *Authorizer) KnownGroups() []string {
 	principals := g.cfg.Meta().Access().Rules().Groups()
 	for _, admin := range g.cfg.Admins {
 		if strings.HasPrefix(admin, acl.GroupPrefix) && !slices.Contains(principals, admin) {
@@ -123,7 +123,7 @@ func (g *Gate) KnownGroups() []string {
 }
 
 // GroupsOf returns the names of the caller's groups that have an effect, in ascending order.
-func (g *Gate) GroupsOf(c Caller) []string {
+func (g *Authorizer) GroupsOf(c Caller) []string {
 	if g.cfg.Meta == nil {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (g *Gate) GroupsOf(c Caller) []string {
 }
 
 // HasAnyPermission reports whether the caller is an admin, or has an allow ACL.
-func (g *Gate) HasAnyPermission(c Caller) bool {
+func (g *Authorizer) HasAnyPermission(c Caller) bool {
 	who := g.aclCaller(c)
 	return g.isAdmin(who) || g.cfg.Meta().Access().Rules().AllowsAnything(who)
 }

@@ -18,7 +18,7 @@ import (
 // a password.
 //
 // ACLs are evaluated for the caller's IP address. A node is never locked out.
-func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) bool {
+func (g *Authorizer) LocksOut(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) bool {
 	caller, hasCaller := CallerFromContext(ctx)
 	enabledBefore := before.Authorization()
 	enabledAfter := before.Authorization()
@@ -39,7 +39,7 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 }
 
 // hasAdmin reports whether the caller or one of the users is an administrator who can log in.
-func (g *Gate) hasAdmin(caller Caller, users []*metav1.User, rules *acl.Rules) bool {
+func (g *Authorizer) hasAdmin(caller Caller, users []*metav1.User, rules *acl.Rules) bool {
 	isAdmin := func(c Caller, record *metav1.User) bool {
 		who := g.aclCallerWith(c, record)
 		return g.isAdmin(who) || rules.Decide(who, acl.Alter, acl.ClusterResource).Allowed

@@ -93,7 +93,7 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 		m := newTestMetadata(t)
 		m.applyAccessChange(&change{Authorization: on})
 		m.applyAccessChange(tt.before)
-		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare", "Group:admins"}})
+		g := NewAuthorizer(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare", "Group:admins"}})
 		got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change)
 		if got != tt.want {
 			t.Errorf("%s: LocksOut() = %v, want %v", tt.name, got, tt.want)

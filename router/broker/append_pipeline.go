@@ -79,7 +79,7 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (request.Route, error
 	}
 
 	if id := it.GetTransactionalId(); id != "" {
-		err := s.deps.Config.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
+		err := s.deps.Config.Authorizer.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
 		if err != nil {
 			return request.Route{}, err
 		}

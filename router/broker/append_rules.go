@@ -59,7 +59,7 @@ func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1
 // every batch, which would flood the audit log.
 func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
 	t, _ := s.deps.Backend.Table().Meta.Topic(topicID)
-	if s.deps.Config.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+	if s.deps.Config.Authorizer.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		return nil
 	}
 	return request.AuthorizeTopic(ctx, s.deps, op, topicID)
@@ -75,7 +75,7 @@ func (s *Appender) validateWithRestoreExemption(
 	}
 
 	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId()) // an unknown topic is nil and has no name
-	if s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+	if s.deps.Config.Authorizer.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
 		return s.validator.validateAppendItem(ctx, it, rules)
 	}

@@ -61,7 +61,7 @@ func (s *Appender) checkSchemas(
 	// A restore or a mirror can copy a record before its schema. Its user could also turn the
 	// validation off.
 	if it.GetKeepOffsets() || it.GetKeepTimestamps() &&
-		s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+		s.deps.Config.Authorizer.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		return nil
 	}
 

@@ -132,7 +132,7 @@ func withFixture(t *testing.T, cfg request.Config, test func(*testing.T, *fixtur
 		cfg.Backend = f.fakeBackend
 		cfg.RemoteCaller = &f.remote
 		cfg.Counters = new(dispatch.Counters)
-		cfg.AccessGate = new(access.Gate)
+		cfg.Authorizer = new(access.Authorizer)
 		cfg.Quotas = access.NewQuotas(metadata.EmptyState, time.Now, new(access.QuotaCounters))
 		cfg.RecordBytesMax = testRecordBytesMax
 		cfg.BatchBytesMax = 10 * testRecordBytesMax

@@ -25,7 +25,7 @@ func (s *batchValidator) checkOffsetsTopicWriter(ctx context.Context, it *multir
 	}
 
 	isForwarded := request.OriginFromContext(ctx).ForwardedHops > 0
-	if isForwarded && s.cfg.AccessGate.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
+	if isForwarded && s.cfg.Authorizer.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
 		return nil
 	}
 	return request.ClientError(s.backend, metadata.CheckNotOffsetsTopic(t, "append to"))

@@ -452,7 +452,7 @@ func (st *appendStream) takeReadyResults() (
 	default:
 		// Check authentication only when every append has a result. A failed check ends the stream
 		// with LOGIN_FAILED, and clients then assume that appends without a result were not stored.
-		err = st.service.cfg.Gate.CheckAuthenticated(st.ctx)
+		err = st.service.cfg.Authorizer.CheckAuthenticated(st.ctx)
 		return results, replies, err != nil, err
 	}
 }

@@ -16,11 +16,11 @@ func (ai authInterceptor) auditUnary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
 	cfg := ai.deps.cfg
-	if !cfg.Gate.Audits() {
+	if !cfg.Authorizer.Audits() {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
 
-	origin := audit.Origin{Gate: cfg.Gate, Node: uint64(cfg.Core.Node()), Meta: cfg.Core.Table().Meta}
+	origin := audit.Origin{Authorizer: cfg.Authorizer, Node: uint64(cfg.Core.Node()), Meta: cfg.Core.Table().Meta}
 	actions := rpcs.AuditActions(origin.Meta, req)
 	if actions == nil {
 		return ai.authorizeUnary(ctx, req, info, handler)
@@ -31,7 +31,7 @@ func (ai authInterceptor) auditUnary(
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
 
-	ctx, request := audit.StartRequest(ctx, cfg.Gate)
+	ctx, request := audit.StartRequest(ctx, cfg.Authorizer)
 	resp, err := ai.authorizeUnary(ctx, req, info, handler)
 	request.LogResult(actions, toBrokerError(err))
 	request.End()

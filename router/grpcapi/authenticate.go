@@ -54,7 +54,8 @@ func (s Shown) isPrivate() bool { return s.Encrypted || net.ParseIP(s.Host).IsLo
 func (s *serviceDeps) Caller(credentials Shown) (access.Caller, error) {
 	caller, err := authInterceptor{s}.verifyCredentials(credentials)
 	if err == nil {
-		err = s.toRPCErrorOrNil(s.cfg.Gate.CheckAuthenticated(access.ContextWithCaller(context.Background(), caller)))
+		err = s.toRPCErrorOrNil(s.cfg.Authorizer.CheckAuthenticated(access.ContextWithCaller(context.Background(),
+			caller)))
 	}
 	return caller, err
 }
@@ -79,7 +80,7 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 
 	caller, userName, err := logIn(credentials)
 	if err != nil && !IsRetriable(err) {
-		ai.deps.cfg.Gate.Note(access.Event{
+		ai.deps.cfg.Authorizer.Note(access.Event{
 			Who:      access.Caller{User: userName, Host: credentials.Host},
 			Act:      "log in",
 			Decision: access.Refused,
@@ -94,7 +95,7 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 // recordFailedLogin makes a failed login show in health and in "mrctl top". Without authorization, the
 // call goes on as anonymous instead.
 func (ai authInterceptor) recordFailedLogin(caller access.Caller, userName string, err error) {
-	if !ai.deps.cfg.Gate.On() {
+	if !ai.deps.cfg.Authorizer.On() {
 		return
 	}
 
@@ -118,7 +119,7 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 			"password rejected: remote clients must connect with TLS to send a password")
 	}
 
-	hasCaughtUp := ai.deps.cfg.Gate.HasCaughtUp() // before the check, which could overlap with catching up
+	hasCaughtUp := ai.deps.cfg.Authorizer.HasCaughtUp() // before the check, which could overlap with catching up
 	user, err := ai.deps.cfg.Passwords.Check(userName, password)
 	switch {
 	case err == nil:

@@ -276,7 +276,7 @@ func (c *testCluster) startNode(
 		ElectionTimeout: testElectionTimeout,
 		Dial:            testkit.NetworkOf(c.t).Dial,
 		Space:           &n.diskSpace,
-		Gate: access.NewGate(access.Config{
+		Authorizer: access.NewAuthorizer(access.Config{
 			Meta:   func() *metadata.State { return n.core.Table().Meta },
 			Admins: []string{"User:root"},
 		}),

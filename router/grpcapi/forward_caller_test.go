@@ -12,7 +12,7 @@ import (
 func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 	// The forwarding node must send the caller's identity even though its own authorization is
 	// disabled, because the receiving node may already have enabled authorization.
-	s := &Forwarder{cfg: &Config{Login: "Basic x", Gate: access.NewGate(access.Config{})}}
+	s := &Forwarder{cfg: &Config{Login: "Basic x", Authorizer: access.NewAuthorizer(access.Config{})}}
 	for name, tt := range map[string]struct {
 		who    *access.Caller
 		caller string

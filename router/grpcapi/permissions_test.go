@@ -51,7 +51,7 @@ func newAuthFixture(t *testing.T) *authFixture {
 
 	_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{On: true})
 	must(t, err)
-	testkit.Eventually(t, "rules are asked", g.services.cfg.Gate.On)
+	testkit.Eventually(t, "rules are asked", g.services.cfg.Authorizer.On)
 	return g
 }
 

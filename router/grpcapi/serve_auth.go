@@ -110,7 +110,7 @@ func serveUntilExpiry(expiresAt time.Time, srv any, rpc grpc.ServerStream, handl
 }
 
 func (s *serviceDeps) authorizer(ctx context.Context) *rpcs.Authorizer {
-	return rpcs.NewAuthorizer(ctx, s.cfg.Gate, s.cfg.Core.Table().Meta, s.broker.AccessAdmin)
+	return rpcs.NewAuthorizer(ctx, s.cfg.Authorizer, s.cfg.Core.Table().Meta, s.broker.AccessAdmin)
 }
 
 // MayOverview returns nil if the caller in ctx may describe the cluster, all topics and all
@@ -133,7 +133,7 @@ func (s *authenticatedStream) Context() context.Context { return s.ctx }
 // exist.
 func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, error) {
 	caller, err := ai.identifyCaller(ctx)
-	if on := ai.deps.cfg.Gate.On(); on && err != nil {
+	if on := ai.deps.cfg.Authorizer.On(); on && err != nil {
 		return nil, err
 	} else if on && caller.Node == 0 {
 		ctx = withoutHopCount(ctx)
@@ -152,7 +152,7 @@ func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, er
 	// Trust the client identity in a forwarded call if a verified node sent it. While authorization
 	// is disabled, trust it from any sender, because nodes may have no certificates. The identity
 	// is then used only for quotas.
-	if caller.Node != 0 || !ai.deps.cfg.Gate.On() && requestOriginOf(ctx).ForwardedHops > 0 {
+	if caller.Node != 0 || !ai.deps.cfg.Authorizer.On() && requestOriginOf(ctx).ForwardedHops > 0 {
 		return callerOfForwardedRequest(ctx, caller), nil
 	}
 	return caller, err

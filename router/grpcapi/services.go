@@ -30,10 +30,10 @@ type Config struct {
 	Counters *dispatch.Counters
 	Logger   *slog.Logger
 
-	Gate      *access.Gate
-	Passwords *access.Passwords
-	Tokens    *tokens.Checker // nil accepts no token
-	Tracing   TracingConfig
+	Authorizer *access.Authorizer
+	Passwords  *access.Passwords
+	Tokens     *tokens.Checker // nil accepts no token
+	Tracing    TracingConfig
 
 	// These are for calls to other nodes.
 	Login  string

@@ -59,10 +59,10 @@ type ServicesConfig struct {
 	// RegistryOwnsTopic reports whether the schema registry keeps its data in a topic. Such a topic
 	// cannot get more partitions, or the cleanup policy "delete". The function may be nil.
 	RegistryOwnsTopic func(topicID uint64) bool
-	// Gate checks ACLs, and Passwords verifies logins. If nil, they default to using the cluster
+	// Authorizer checks ACLs, and Passwords verifies logins. If nil, they default to using the cluster
 	// metadata.
-	Gate      *access.Gate
-	Passwords *access.Passwords
+	Authorizer *access.Authorizer
+	Passwords  *access.Passwords
 	// Quotas enforces the users' append and read quotas. If nil, it defaults to the quotas in the
 	// cluster metadata.
 	Quotas *access.Quotas
@@ -94,8 +94,8 @@ func NewServices(cfg ServicesConfig) *Services {
 	}
 
 	meta := func() *metadata.State { return cfg.Core.Table().Meta }
-	if cfg.Gate == nil {
-		cfg.Gate = access.NewGate(access.Config{Meta: meta})
+	if cfg.Authorizer == nil {
+		cfg.Authorizer = access.NewAuthorizer(access.Config{Meta: meta})
 	}
 	if cfg.Passwords == nil {
 		cfg.Passwords = access.NewPasswords(meta)
@@ -106,15 +106,16 @@ func NewServices(cfg ServicesConfig) *Services {
 
 	forwarder := NewForwarder(Config{
 		Core: cfg.Core, Cluster: cfg.Cluster, Recovery: cfg.Recovery, Start: cfg.Start, BootID: cfg.BootID,
-		Counters: cfg.Counters, Logger: cfg.Logger, Gate: cfg.Gate, Passwords: cfg.Passwords, Tracing: cfg.Tracing,
-		Login: cfg.Login, TLS: cfg.TLS, Proven: cfg.Proven, Dial: cfg.Dial,
+		Counters: cfg.Counters, Logger: cfg.Logger, Authorizer: cfg.Authorizer, Passwords: cfg.Passwords,
+		Tracing: cfg.Tracing,
+		Login:   cfg.Login, TLS: cfg.TLS, Proven: cfg.Proven, Dial: cfg.Dial,
 	})
 	b := broker.New(request.Config{
 		Backend:                   cfg.Core,
 		RemoteCaller:              forwarder,
 		RemoteReader:              forwarder,
 		Counters:                  cfg.Counters,
-		AccessGate:                cfg.Gate,
+		Authorizer:                cfg.Authorizer,
 		Quotas:                    cfg.Quotas,
 		DiskSpace:                 cfg.Space,
 		ReplicasFailed:            cfg.Failed,

@@ -30,7 +30,7 @@ func withAuditLog(l *listener, lookup *handler.MetadataLookup, apis apiTable) ap
 	audited := auditedAPIs(l)
 	for i, api := range apis {
 		serveAndLog := audited[api.key]
-		if serveAndLog == nil || !l.server.AccessGate.Audits() {
+		if serveAndLog == nil || !l.server.Authorizer.Audits() {
 			continue
 		}
 
@@ -44,7 +44,7 @@ func withAuditLog(l *listener, lookup *handler.MetadataLookup, apis apiTable) ap
 
 			return func(ctx context.Context) kmsg.Response {
 				a := &handler.AuditedRequest{MetadataLookup: lookup, Meta: l.broker.Table().Meta}
-				ctx, a.Request = audit.StartBatchRequest(ctx, l.server.AccessGate)
+				ctx, a.Request = audit.StartBatchRequest(ctx, l.server.Authorizer)
 				resp := serveAndLog(ctx, a, req, buildResponse)
 				a.End()
 				return resp

@@ -40,7 +40,7 @@ func newListener(s *Server, addrIndex int) *listener {
 	b := s.Broker
 	l := &listener{server: s, security: &s.Listeners[addrIndex], broker: b}
 	lookup := handler.NewMetadataLookup(b, addrIndex)
-	auth := handler.NewAuthorizer(s.AccessGate, b, lookup, l.requiredOpsFor)
+	auth := handler.NewAuthorizer(s.Authorizer, b, lookup, l.requiredOpsFor)
 	l.stuckClientWatcher = stuckclient.NewWatcher(int32(b.Node()), lookup.AdvertisedAddrs, s.Logger)
 
 	serverConfig := admin.ServerConfig{

@@ -35,8 +35,8 @@ type Config struct {
 	Broker *broker.Local
 	// Listeners has one element for each of the node's Kafka addresses, in the same order.
 	Listeners []ListenerSecurity
-	// AccessGate authorizes requests, and PasswordAuthenticator authenticates users.
-	AccessGate            *access.Gate
+	// Authorizer authorizes requests, and PasswordAuthenticator authenticates users.
+	Authorizer            *access.Authorizer
 	PasswordAuthenticator *access.Passwords
 	// OAuthTokenChecker validates OAuth tokens. If it is nil, OAUTHBEARER is disabled. The
 	// caller runs its key reload loop.

@@ -100,7 +100,7 @@ func (s *authSession) admitRequest(key kmsg.Key) error {
 		return nil
 	}
 
-	if err := s.server.AccessGate.CheckAuthenticated(s.callerCtx); err != nil {
+	if err := s.server.Authorizer.CheckAuthenticated(s.callerCtx); err != nil {
 		return fmt.Errorf("cannot serve %s: %w; configure SASL or a client certificate in the client", key.Name(), err)
 	}
 	if !s.servedAnonymousRequest {
@@ -125,7 +125,7 @@ func (s *authSession) checkSASLLogin(key kmsg.Key) error {
 		return nil
 	}
 
-	s.server.AccessGate.Note(access.Event{Who: s.caller, Act: "log in", Decision: access.Refused, Why: err})
+	s.server.Authorizer.Note(access.Event{Who: s.caller, Act: "log in", Decision: access.Refused, Why: err})
 	return fmt.Errorf("cannot serve %s: %w", key.Name(), err)
 }
 
@@ -191,7 +191,7 @@ func (s *authSession) authenticate(token []byte) buildResponseFunc {
 		if name := s.sasl.unverifiedUserName; name != "" {
 			s.sasl.err = fmt.Errorf("authentication failed for user %.80q: %w", name, err)
 		}
-		s.server.AccessGate.Note(access.Event{
+		s.server.Authorizer.Note(access.Event{
 			Who:      access.Caller{User: s.sasl.unverifiedUserName, Host: s.caller.Host},
 			Act:      "log in",
 			Decision: access.Refused,

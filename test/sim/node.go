@@ -42,7 +42,7 @@ type node struct {
 	restartDisabled bool // keeps the node from restarting until all faults are healed
 
 	routerCore     *dispatch.Core
-	authorizer     *gates.Gate
+	authorizer     *gates.Authorizer
 	transportLink  *transport.InprocEndpoint
 	disk           *disk
 	reader         diskReader
@@ -256,7 +256,7 @@ func (n *node) start() {
 		RouterCounters:       &dispatch.Counters{},
 	})
 
-	n.authorizer = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})
+	n.authorizer = nodes.NewAuthorizer(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})
 	n.lastACLState = nil
 	n.transportLink = n.sim.network.inProcessTransport.Attach(
 		transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()},

@@ -39,7 +39,7 @@ func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *v
 	var warnings []string
 	rows := make([]userRow, len(resp.GetUsers()))
 	for i, user := range resp.GetUsers() {
-		rows[i] = userRow{user, a.console.cfg.Gate.IsAdmin(access.Caller{User: user.GetName()})}
+		rows[i] = userRow{user, a.console.cfg.Authorizer.IsAdmin(access.Caller{User: user.GetName()})}
 		if mistake := namecheck.Mistake(user.GetName()); mistake != "" && user.GetName() == r.FormValue("added") {
 			warnings = append(warnings, "the name of the new user "+mistake)
 		}
@@ -248,7 +248,7 @@ func (a userAndACLPages) serveACLs(_ http.ResponseWriter, r *http.Request, v *vi
 	page.templateData = struct {
 		List     pagedList[aclRow]
 		Enforced bool
-	}{searchAndPaginate(rows, r, aclRow.String), a.console.cfg.Gate.On()}
+	}{searchAndPaginate(rows, r, aclRow.String), a.console.cfg.Authorizer.On()}
 	return page, nil
 }
 

@@ -116,5 +116,5 @@ func (c *Console) auditAppend(v *visitor, target string, resp *multiraftv1.Appen
 	}
 
 	e.Act = strings.TrimSpace(e.Operation + " " + e.Target + " " + e.Details)
-	c.cfg.Gate.Note(e)
+	c.cfg.Authorizer.Note(e)
 }

@@ -13,7 +13,7 @@ import (
 type visitor struct {
 	ctx        context.Context // carries the user's identity into service calls
 	caller     access.Caller
-	authorizer *access.Gate
+	authorizer *access.Authorizer
 	// canListAllResources is true if the visitor may see all topics and consumer groups.
 	canListAllResources bool
 	// hasDataAndAdminAccess is true if the visitor may read records and make changes, subject to
@@ -53,12 +53,12 @@ var errLoginRequired = errors.New("authentication required: log in with the name
 // unless the visitor has logged in.
 func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	who, err := c.cfg.Who(r)
-	v := &visitor{caller: who, authorizer: c.cfg.Gate}
+	v := &visitor{caller: who, authorizer: c.cfg.Authorizer}
 	v.ctx = access.ContextWithCaller(r.Context(), who)
 
 	// While authorization is disabled, ignore authentication errors: the browser may send a
 	// password for a user that has not been created yet.
-	if !c.cfg.Gate.On() {
+	if !c.cfg.Authorizer.On() {
 		v.canListAllResources, v.hasDataAndAdminAccess = true, c.cfg.Near(r, who) == nil
 		return v, nil
 	}

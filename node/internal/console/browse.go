@@ -279,7 +279,7 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 
 	// Check the Read permission explicitly. If the topic has no new records, no Read call is made,
 	// so nothing else would deny access.
-	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
+	if err := c.cfg.Authorizer.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, err
 	}
 

@@ -19,8 +19,8 @@ import (
 type Config struct {
 	Node             raftcore.NodeID
 	Cluster, Version string
-	Services         *grpcapi.Services // the node's gRPC services
-	Gate             *access.Gate      // the ACL authorizer
+	Services         *grpcapi.Services  // the node's gRPC services
+	Authorizer       *access.Authorizer // the ACL authorizer
 	// Meta returns the cluster metadata that this node has applied.
 	Meta func() *metadata.State
 	// Alive reports whether a node has been in contact recently.

@@ -106,14 +106,14 @@ func (c *Console) serveSignInCallback(w http.ResponseWriter, r *http.Request) {
 	identity, next, err := c.cfg.SignOn.Finish(w, r)
 	caller, _ := c.cfg.Who(r) // for its host; the request's own credentials do not matter
 	if err != nil {
-		c.cfg.Gate.Note(access.Event{Who: caller.WithoutCredentials(), Act: "log in", Decision: access.Refused,
+		c.cfg.Authorizer.Note(access.Event{Who: caller.WithoutCredentials(), Act: "log in", Decision: access.Refused,
 			Why: err})
 		c.render(w, r, &visitor{}, c.newLoginPage(err.Error(), next).toPage(http.StatusForbidden))
 		return
 	}
 
 	caller = identity.Apply(caller)
-	if c.cfg.Gate.On() && !c.cfg.Gate.HasAnyPermission(caller) {
+	if c.cfg.Authorizer.On() && !c.cfg.Authorizer.HasAnyPermission(caller) {
 		page := c.newLoginPage("no ACL allows anything for "+caller.Principal()+" or its groups"+caller.Groups.Hint(),
 			next)
 		page.HasNoPermission, page.ReceivedGroups = true, caller.Groups.Names()

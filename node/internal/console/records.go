@@ -77,7 +77,7 @@ func (c *Console) browseOrSearchRecords(
 	if !v.hasDataAndAdminAccess {
 		return nil, errRemoteBrowserDenied.Error()
 	}
-	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
+	if err := c.cfg.Authorizer.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, errorMessage(err)
 	}
 

@@ -50,7 +50,7 @@ func (c *Console) serveMatchDownload(w http.ResponseWriter, r *http.Request, v *
 	if err != nil {
 		return nil, err
 	}
-	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
+	if err := c.cfg.Authorizer.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, err
 	}
 

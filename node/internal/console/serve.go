@@ -212,7 +212,7 @@ func (c *Console) requireDescribeAll(next pageFunc) pageFunc {
 func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := c.authenticate(r)
-		if err != nil && (grpcapi.IsRetriable(err) || !c.cfg.Gate.HasCaughtUp()) {
+		if err != nil && (grpcapi.IsRetriable(err) || !c.cfg.Authorizer.HasCaughtUp()) {
 			w.Header().Set("Refresh", "2") // makes the browser retry
 			http.Error(w, "the node cannot check logins yet, because it is starting", http.StatusServiceUnavailable)
 			return
@@ -314,10 +314,11 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 		f.Navigation = navigationFor(v, r.URL.Path)
 	}
 
-	if !c.cfg.Gate.On() {
+	if !c.cfg.Authorizer.On() {
 		f.User = ""
 	} else if f.User != "" {
-		f.Groups, f.IsSignedIn = c.cfg.Gate.GroupsOf(v.caller), c.cfg.SignOn != nil && !v.caller.ExpiresAt.IsZero()
+		f.Groups, f.IsSignedIn = c.cfg.Authorizer.GroupsOf(v.caller), c.cfg.SignOn != nil &&
+			!v.caller.ExpiresAt.IsZero()
 	}
 	if s.httpStatus == 0 {
 		f.Notice = successMessages[r.URL.Query().Get("done")]

@@ -114,7 +114,7 @@ func (p topicPage) LastPartition() int { return p.Partitions - 1 }
 // same name.
 func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
-	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
+	if err := c.cfg.Authorizer.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
 		return nil, err
 	}
 
@@ -171,7 +171,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	for i := range partitions {
 		open := partitions[i].OldestTransaction
 		if open != nil &&
-			c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
+			c.cfg.Authorizer.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
 			partitions[i].BlockingID = open.GetTransactionalId()
 		}
 	}

@@ -65,7 +65,7 @@ func (c *Console) requestedTopicForChange(r *http.Request, v *visitor) (*metav1.
 	if access.IsDeniedByACL(err) {
 		// Record the denial in the audit log here. The gRPC services normally do that, but this
 		// request never reaches them.
-		c.cfg.Gate.Note(access.Event{
+		c.cfg.Authorizer.Note(access.Event{
 			Who:       v.caller,
 			Act:       "submit-form " + r.URL.Path,
 			Decision:  access.Refused,

@@ -34,7 +34,7 @@ func (r *request) commit(op *write) (any, error) {
 
 	event.Who, _ = access.CallerFromContext(r.ctx)
 	event.Act = strings.TrimSpace(event.Operation + " " + event.Target + " " + event.Details)
-	r.gate.Note(event)
+	r.authorizer.Note(event)
 	return op.response, err
 }
 
@@ -134,7 +134,7 @@ func (r *request) registerIn(
 
 	// All subjects share the IDs, so choosing one needs a permission on the cluster.
 	v, change, err := state.Register(r.subject, body, w, parse)
-	if err == nil && body.ID > 0 && !change.IsEmpty() && !r.gate.Allows(r.ctx, acl.AlterConfigs, resourceOf("")) {
+	if err == nil && body.ID > 0 && !change.IsEmpty() && !r.authorizer.Allows(r.ctx, acl.AlterConfigs, resourceOf("")) {
 		err = r.authorize(r.ctx, acl.AlterConfigs, "")
 	}
 	return v, change, err
@@ -165,7 +165,8 @@ func (r *request) deleteSubject() (any, error) {
 // sets the level after its first registration. That request stores nothing.
 func (r *request) setConfig() (any, error) {
 	resource := resourceOf(r.subject)
-	mayOnlyConfirm := !r.gate.Allows(r.ctx, acl.AlterConfigs, resource) && r.gate.Allows(r.ctx, acl.Write, resource)
+	mayOnlyConfirm := !r.authorizer.Allows(r.ctx, acl.AlterConfigs, resource) &&
+		r.authorizer.Allows(r.ctx, acl.Write, resource)
 	if !mayOnlyConfirm {
 		if err := r.authorize(r.ctx, acl.AlterConfigs, r.subject); err != nil {
 			return nil, err

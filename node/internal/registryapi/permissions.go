@@ -23,12 +23,12 @@ func resourceOf(subject string) acl.Resource {
 }
 
 func (s *Service) authorize(ctx context.Context, op acl.Operation, subject string) error {
-	return convertDenial(ctx, s.gate.May(ctx, op, resourceOf(subject)))
+	return convertDenial(ctx, s.authorizer.May(ctx, op, resourceOf(subject)))
 }
 
 func (s *Service) authorizeRead(ctx context.Context, subject string) error {
-	if subject == "" && !s.gate.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
-		return convertDenial(ctx, s.gate.MaySomeSubject(ctx, acl.Describe))
+	if subject == "" && !s.authorizer.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
+		return convertDenial(ctx, s.authorizer.MaySomeSubject(ctx, acl.Describe))
 	}
 	if subject == "" {
 		return nil
@@ -53,23 +53,23 @@ func convertDenial(ctx context.Context, err error) error {
 // leader, because some clients do not retry after status 503.
 func (s *Service) awaitCurrentACLs(ctx context.Context) error {
 	return retry(ctx, func() error {
-		if s.gate.IsStaleFor(ctx) {
+		if s.authorizer.IsStaleFor(ctx) {
 			return errStaleACLs
 		}
 		return nil
 	})
 }
 
-// checkACLsCurrent must follow any use of Gate.Sees, which hides everything while ACLs are stale.
+// checkACLsCurrent must follow any use of Authorizer.Sees, which hides everything while ACLs are stale.
 func (s *Service) checkACLsCurrent(ctx context.Context) error {
-	return convertDenial(ctx, s.gate.CheckCurrent(ctx, acl.Resource{Kind: acl.Topic, Name: acl.AnyName}))
+	return convertDenial(ctx, s.authorizer.CheckCurrent(ctx, acl.Resource{Kind: acl.Topic, Name: acl.AnyName}))
 }
 
 func (s *Service) filterReadable(
 	ctx context.Context, versions iter.Seq[*registry.Version],
 ) (readable []*registry.Version, err error) {
 	for v := range versions {
-		if s.gate.Sees(ctx, resourceOf(v.Subject)) {
+		if s.authorizer.Sees(ctx, resourceOf(v.Subject)) {
 			readable = append(readable, v)
 		}
 	}
@@ -77,7 +77,7 @@ func (s *Service) filterReadable(
 }
 
 func (s *Service) mayReadAny(ctx context.Context, state snapshot, versions iter.Seq[*registry.Version]) bool {
-	return state.IsReadable(versions, func(subject string) bool { return s.gate.Sees(ctx, resourceOf(subject)) })
+	return state.IsReadable(versions, func(subject string) bool { return s.authorizer.Sees(ctx, resourceOf(subject)) })
 }
 
 // mayReadSchemaOf reports whether v or another version with the same ID and text is readable.
@@ -120,7 +120,8 @@ func (s *Service) readableSchema(
 	caller, _ := access.CallerFromContext(ctx)
 	err = fmt.Errorf("%s is not authorized to read schema %d: that requires the describe permission on a topic "+
 		"or subject that uses the schema", caller.Principal(), id)
-	s.gate.Note(access.Event{Who: caller, Act: fmt.Sprint("describe schema:", id), Decision: access.Refused, Why: err})
+	s.authorizer.Note(access.Event{Who: caller, Act: fmt.Sprint("describe schema:", id), Decision: access.Refused,
+		Why: err})
 	return nil, convertDenial(ctx, err)
 }
 

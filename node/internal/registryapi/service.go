@@ -32,14 +32,14 @@ const (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	Node      raftcore.NodeID
-	ClusterID string
-	Recovery  uint64                   // the number of the latest disaster recovery, or 0
-	Conn      grpc.ClientConnInterface // the in-process connection to the node's services
-	Meta      func() *metadata.State   // the node's metadata, which may be stale
-	Gate      *access.Gate
-	Parse     schema.Parser
-	Logger    *slog.Logger
+	Node       raftcore.NodeID
+	ClusterID  string
+	Recovery   uint64                   // the number of the latest disaster recovery, or 0
+	Conn       grpc.ClientConnInterface // the in-process connection to the node's services
+	Meta       func() *metadata.State   // the node's metadata, which may be stale
+	Authorizer *access.Authorizer
+	Parse      schema.Parser
+	Logger     *slog.Logger
 	// MemoryBytes is the node's memory limit, or 0 if it has none.
 	MemoryBytes int64
 }
@@ -48,12 +48,12 @@ type Config struct {
 type Service struct {
 	Validator *Validator
 
-	gate      *access.Gate
-	topic     *topicClient
-	reader    *reader
-	writer    *writer
-	parsers   *parserPool
-	ambiguity ambiguityCache
+	authorizer *access.Authorizer
+	topic      *topicClient
+	reader     *reader
+	writer     *writer
+	parsers    *parserPool
+	ambiguity  ambiguityCache
 	// awaitedTopicID is the ID of the topic for whose first read HasSubject has waited.
 	awaitedTopicID atomic.Uint64
 
@@ -66,9 +66,9 @@ type Service struct {
 // New returns a Service, which starts no goroutine before its first request.
 func New(cfg Config) *Service {
 	s := &Service{
-		gate:    cfg.Gate,
-		topic:   &topicClient{cfg},
-		parsers: newParserPool(cfg.Parse, cfg.MemoryBytes),
+		authorizer: cfg.Authorizer,
+		topic:      &topicClient{cfg},
+		parsers:    newParserPool(cfg.Parse, cfg.MemoryBytes),
 	}
 
 	s.reader = newReader(s.topic)
@@ -133,7 +133,7 @@ func (s *Service) HasSubject(ctx context.Context, subject string) bool {
 	}
 
 	_, err := s.reader.cached().Version(subject, registry.Latest, false)
-	return err == nil && s.gate.Sees(ctx, resourceOf(subject))
+	return err == nil && s.authorizer.Sees(ctx, resourceOf(subject))
 }
 
 // Versions returns the version numbers of a subject in ascending order.

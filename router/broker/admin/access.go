@@ -36,7 +36,7 @@ func (s *AccessAdmin) commitAccessChange(
 		// A concurrent change to the users or ACLs cannot invalidate this lockout check. The
 		// proposed command carries the revision that was checked, and the state machine rejects the
 		// command if the revision has changed.
-		if s.deps.Config.AccessGate.LocksOut(ctx, before, c) {
+		if s.deps.Config.Authorizer.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
 		}
 

@@ -209,16 +209,16 @@ func (s *AccessAdmin) ExplainAccess(
 		}
 	}
 
-	if r.Principal == acl.AnonymousPrincipal && s.deps.Config.AccessGate.RequiresAuthentication() {
+	if r.Principal == acl.AnonymousPrincipal && s.deps.Config.Authorizer.RequiresAuthentication() {
 		return &multiraftv1.ExplainAccessResponse{Authorization: true, AuthenticationRequired: true}, nil
 	}
 
-	d, admin := s.deps.Config.AccessGate.Explain(callerToExplain(r.Principal, host, req.GetMemberOf()), r.Operation,
+	d, admin := s.deps.Config.Authorizer.Explain(callerToExplain(r.Principal, host, req.GetMemberOf()), r.Operation,
 		r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{
 		Allowed:       d.Allowed,
 		Admin:         admin,
-		Authorization: s.deps.Config.AccessGate.On(),
+		Authorization: s.deps.Config.Authorizer.On(),
 	}
 	if d.By != nil {
 		resp.Rule = toAPIAccessRule(*d.By)

@@ -128,7 +128,7 @@ func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 		return nil
 	}
 
-	if d, _ := s.deps.Config.AccessGate.Explain(caller, acl.Alter, acl.ClusterResource); !d.Allowed {
+	if d, _ := s.deps.Config.Authorizer.Explain(caller, acl.Alter, acl.ClusterResource); !d.Allowed {
 		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: "+
 			"you (%s) would lose the permission to disable it again. "+
 			"Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission "+

@@ -155,7 +155,7 @@ func (s *AccessAdmin) ListUsers(
 
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{
-			Authorization:          s.deps.Config.AccessGate.On(),
+			Authorization:          s.deps.Config.Authorizer.On(),
 			Quota:                  toAPIQuota(a.QuotaOf("")),
 			AuthenticationRequired: a.AuthenticationRequired(),
 			Version:                uint32(s.deps.Backend.Version()),
@@ -193,7 +193,7 @@ func (s *AccessAdmin) ListUsers(
 // SCRAM credentials are restricted because they allow offline password guessing.
 func (s *AccessAdmin) mayReadCredentials(ctx context.Context) bool {
 	who, _ := access.CallerFromContext(ctx)
-	return s.deps.Config.AccessGate.On() && s.deps.Config.AccessGate.IsAdmin(who)
+	return s.deps.Config.Authorizer.On() && s.deps.Config.Authorizer.IsAdmin(who)
 }
 
 // toMetadataCredentials converts SCRAM credentials from the API's type to the type that the cluster

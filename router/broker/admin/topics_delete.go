@@ -124,7 +124,7 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 		TopicId: id,
 		Name:    req.GetNewName(),
 		TimeMs:  now,
-		Rules:   s.deps.Config.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource),
+		Rules:   s.deps.Config.Authorizer.Allows(ctx, acl.Alter, acl.ClusterResource),
 	}
 
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{

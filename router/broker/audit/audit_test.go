@@ -17,7 +17,7 @@ import (
 
 // newOrigin returns an Origin whose audit log appends each line to lines.
 func newOrigin(lines *[]string) audit.Origin {
-	return audit.Origin{Node: 1, Gate: access.NewGate(access.Config{Noted: func(e access.Event) {
+	return audit.Origin{Node: 1, Authorizer: access.NewAuthorizer(access.Config{Noted: func(e access.Event) {
 		*lines = append(*lines, strings.TrimSpace(string(e.Decision)+" "+e.Act+" "+e.Details))
 	}})}
 }
@@ -34,7 +34,7 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 	} {
 		var lines []string
 		o := newOrigin(&lines)
-		ctx, request := audit.StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Gate)
+		ctx, request := audit.StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Authorizer)
 		for _, err := range errs {
 			_, call := audit.StartCall(ctx, o, &multiraftv1.TransferLeaderRequest{Topic: "t"}, rpcs.AuditActions)
 			call.LogIfSucceeded(nil, err)
@@ -59,7 +59,7 @@ func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	o := newOrigin(&lines)
 	req := &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
 	err := audit.MarkChangeApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
-	ctx, request := audit.StartRequest(t.Context(), o.Gate)
+	ctx, request := audit.StartRequest(t.Context(), o.Authorizer)
 	_, call := audit.StartCall(ctx, o, req, rpcs.AuditActions)
 	call.LogIfSucceeded(nil, err)
 	request.LogResult(rpcs.AuditActions(nil, req), err)
@@ -91,7 +91,7 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 
 func TestRequestLimitsAuditLines(t *testing.T) {
 	var lines []string
-	_, request := audit.StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
+	_, request := audit.StartBatchRequest(t.Context(), newOrigin(&lines).Authorizer)
 	for range audit.LinesPerRequestMax + 1 {
 		request.LogActionResult(audit.ActionResult{Err: errors.ErrUnsupported, Decision: access.Failed})
 	}

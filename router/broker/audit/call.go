@@ -17,10 +17,10 @@ import (
 
 // Origin describes where a request is handled and how it arrived there.
 type Origin struct {
-	Gate      *access.Gate
-	Node      uint64 // this node's ID
-	Meta      *metadata.State
-	Forwarded bool // another node has forwarded the request
+	Authorizer *access.Authorizer
+	Node       uint64 // this node's ID
+	Meta       *metadata.State
+	Forwarded  bool // another node has forwarded the request
 }
 
 // caller returns the identity of the request's sender from ctx, or this node's identity if ctx has
@@ -40,7 +40,7 @@ func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
 // Call tracks the execution of one administrative request in the broker, in order to write its
 // audit log lines. It is not safe for concurrent use.
 type Call struct {
-	gate    *access.Gate
+	gate    *access.Authorizer
 	caller  access.Caller
 	actions iter.Seq[Action]
 	// request audits the client request that this call is part of. It is nil unless that client
@@ -69,7 +69,7 @@ type Describer func(meta *metadata.State, req any) iter.Seq[Action]
 // StartCall returns the Call for req, and the context in which to execute req. The Call is nil if
 // req is not administrative or the node has no audit log. The methods of a nil Call do nothing.
 func StartCall(ctx context.Context, o Origin, req any, describe Describer) (context.Context, *Call) {
-	if !o.Gate.Audits() {
+	if !o.Authorizer.Audits() {
 		return ctx, nil
 	}
 
@@ -80,7 +80,7 @@ func StartCall(ctx context.Context, o Origin, req any, describe Describer) (cont
 
 	who, isNode := o.caller(ctx)
 	c := &Call{
-		gate:                 o.Gate,
+		gate:                 o.Authorizer,
 		caller:               who,
 		actions:              actions,
 		isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req),

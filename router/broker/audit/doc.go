@@ -18,5 +18,5 @@
 // successful request is logged as done, unless the metadata state machine or the handler reports
 // otherwise through [SetChangedNothing].
 //
-// The package sends its events to an access.Gate. It starts no goroutine and does no I/O.
+// The package sends its events to an access.Authorizer. It starts no goroutine and does no I/O.
 package audit

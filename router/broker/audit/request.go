@@ -23,7 +23,7 @@ const linesPerRequestMax = metadata.RulesMax + 1
 // exactly one audit log line. The calls may run concurrently, but must have ended before any method
 // of Request is called.
 type Request struct {
-	gate   *access.Gate
+	gate   *access.Authorizer
 	caller access.Caller
 
 	mu               sync.Mutex
@@ -56,7 +56,7 @@ type requestContextKey struct{}
 // StartRequest starts auditing a client request whose actions all succeed or fail together. It
 // returns the Request and the context in which to serve the request. The caller must call LogResult
 // and then End.
-func StartRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
+func StartRequest(ctx context.Context, gate *access.Authorizer) (context.Context, *Request) {
 	r := &Request{gate: gate, denialByResource: map[acl.Resource]*aclDenial{}, results: map[actionKey]callResults{}}
 	r.caller, _ = access.CallerFromContext(ctx)
 	return access.ContextWithDenialHandler(ctx, r.addDenial), r
@@ -64,7 +64,7 @@ func StartRequest(ctx context.Context, gate *access.Gate) (context.Context, *Req
 
 // StartBatchRequest is like StartRequest, but for a client request in which each action succeeds or
 // fails separately. The caller must call LogActionResult for each action and then End.
-func StartBatchRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
+func StartBatchRequest(ctx context.Context, gate *access.Authorizer) (context.Context, *Request) {
 	ctx, r := StartRequest(ctx, gate)
 	return context.WithValue(ctx, requestContextKey{}, r), r
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestHealthNotesDifferentSuperUsers(t *testing.T) {
-	hash := func(admins ...string) []byte { return access.NewGate(access.Config{Admins: admins}).AdminsHash() }
+	hash := func(admins ...string) []byte { return access.NewAuthorizer(access.Config{Admins: admins}).AdminsHash() }
 	c := ClusterView{
 		nodes: []*metav1.Node{{NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}},
 		// Node 5 is down.

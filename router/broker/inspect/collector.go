@@ -85,7 +85,7 @@ func (s *Collector) nodeStatus(
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}
 	resp.Clients = s.localClients(req.GetClients())
-	resp.SuperUsersHash = s.cfg.AccessGate.AdminsHash()
+	resp.SuperUsersHash = s.cfg.Authorizer.AdminsHash()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.LocalReplicaStatus(t, raftcore.MetadataGroup); meta != nil {

@@ -163,7 +163,7 @@ func (s *StatusReporter) ClusterHealth(
 		return resp, request.ClientError(s.deps.Backend, err)
 	}
 
-	resp = s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.AccessGate.On())
+	resp = s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.Authorizer.On())
 	problems, notes := s.mirrors.Findings()
 	if registryNotes := s.deps.Config.RegistryNotes; registryNotes != nil {
 		notes = append(notes, registryNotes()...)

@@ -60,7 +60,7 @@ func (s *Admin) checkDeadLetterChange(ctx context.Context, meta *metadata.State,
 		return nil
 	}
 
-	gate := s.deps.Config.AccessGate
+	gate := s.deps.Config.Authorizer
 	if err := gate.May(ctx, acl.Write, acl.Resource{Kind: acl.Topic, Name: topic}); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func newApproval(meta *metadata.State, c *metav1.AlterShareGroup) *metav1.DeadLe
 func (s *Admin) approvesDeadLetters(
 	ctx context.Context, req *multiraftv1.ResetQueueRequest, g *metadata.ShareGroup,
 ) bool {
-	gate, topic := s.deps.Config.AccessGate, req.GetApprovedDeadLetterTopic()
+	gate, topic := s.deps.Config.Authorizer, req.GetApprovedDeadLetterTopic()
 	return topic != "" && topic == g.Config.DeadLetterTopic &&
 		gate.Allows(ctx, acl.Write, acl.Resource{Kind: acl.Topic, Name: topic}) &&
 		gate.Allows(ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: req.GetTopic()})
@@ -134,7 +134,7 @@ func checkDeadLetterPath(meta *metadata.State, a alteration, c *metav1.AlterShar
 // authorizeSourceTopic checks op on a topic of the queue. A denial names the topic only if the
 // caller may describe it.
 func (s *Admin) authorizeSourceTopic(ctx context.Context, op acl.Operation, name, purpose string) error {
-	gate := s.deps.Config.AccessGate
+	gate := s.deps.Config.Authorizer
 	topic := acl.Resource{Kind: acl.Topic, Name: name}
 
 	err := gate.May(ctx, op, topic)

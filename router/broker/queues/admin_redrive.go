@@ -113,7 +113,7 @@ func (s *Admin) checkRedrive(
 	}
 
 	topic := acl.Resource{Kind: acl.Topic, Name: g.Config.DeadLetterTopic}
-	return g, s.deps.Config.AccessGate.May(ctx, acl.Read, topic)
+	return g, s.deps.Config.Authorizer.May(ctx, acl.Read, topic)
 }
 
 // prepareRedriveQueue makes a queue read only the given topic, with redriveSettings.

@@ -72,7 +72,7 @@ func (s *Admin) newResetCommand(
 		return nil, err
 	}
 
-	mayAlter := s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+	mayAlter := s.deps.Config.Authorizer.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
 	subscription.ConsumersOnly = g.IsConsumersOnly(subscription.GetTopicId()) ||
 		req.GetConsumersOnly() || !mayAlter && table.Meta.IsQueueName(g.GetName())
 	if mayAlter && s.approvesDeadLetters(ctx, req, g) {

@@ -85,7 +85,7 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 func (w *deadLetterWriter) checkReaders() error {
 	t, name := w.target, w.topic.GetName()
 	if !t.group.MustCheckDeadLetterReaders(t.TopicID) ||
-		!w.service.deps.Config.AccessGate.ExposesTopic(t.topic.GetName(), name) {
+		!w.service.deps.Config.Authorizer.ExposesTopic(t.topic.GetName(), name) {
 		return nil
 	}
 

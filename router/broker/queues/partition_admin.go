@@ -151,7 +151,7 @@ func (s *Service) AuthorizeReset(ctx context.Context, g *metadata.ShareGroup) er
 	if !g.GetIsManaged() {
 		return nil
 	}
-	return s.deps.Config.AccessGate.May(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+	return s.deps.Config.Authorizer.May(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
 }
 
 // RestoreQueuePartition applies saved delivery state to one partition.

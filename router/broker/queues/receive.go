@@ -82,7 +82,7 @@ func (s *Service) recreatedTopics(ctx context.Context, queue string) []string {
 	}
 
 	return slices.DeleteFunc(meta.RecreatedTopics(group, true), func(name string) bool {
-		return !s.deps.Config.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
+		return !s.deps.Config.Authorizer.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 	})
 }
 
@@ -143,7 +143,7 @@ func (s *Service) receiveFromAny(
 }
 
 func (s *Service) authorizeReceive(ctx context.Context, group *metadata.ShareGroup) error {
-	gate := s.deps.Config.AccessGate
+	gate := s.deps.Config.Authorizer
 	if err := gate.CheckAuthenticated(ctx); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 // AuthorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
 // caller may not describe is reported as unknown, which hides its existence.
 func AuthorizeTopic(ctx context.Context, s *Deps, op acl.Operation, topicID uint64) error {
-	if !s.Config.AccessGate.On() {
+	if !s.Config.Authorizer.On() {
 		return nil
 	}
 
@@ -22,8 +22,8 @@ func AuthorizeTopic(ctx context.Context, s *Deps, op acl.Operation, topicID uint
 	}
 
 	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
-	err := s.Config.AccessGate.May(ctx, op, on)
-	if err != nil && access.IsDeniedByACL(err) && !s.Config.AccessGate.Sees(ctx, on) {
+	err := s.Config.Authorizer.May(ctx, op, on)
+	if err != nil && access.IsDeniedByACL(err) && !s.Config.Authorizer.Sees(ctx, on) {
 		return UnknownTopicID(table, topicID)
 	}
 	return err

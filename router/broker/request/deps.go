@@ -54,8 +54,8 @@ type Config struct {
 	RemoteCaller   RemoteCaller // sends requests to other nodes
 	RemoteReader   RemoteReader // required for the offsets topic
 	Counters       *dispatch.Counters
-	AccessGate     *access.Gate   // required
-	Quotas         *access.Quotas // required
+	Authorizer     *access.Authorizer // required
+	Quotas         *access.Quotas     // required
 	DiskSpace      *actors.Space
 	ReplicasFailed <-chan struct{}
 
@@ -135,7 +135,7 @@ func NewDeps(cfg Config) *Deps {
 		Backend:     cfg.Backend,
 		CallTracker: callTracker,
 		Admission:   admission,
-		Routes:      NewRouteFinder(cfg.Backend, cfg.RemoteCaller, cfg.AccessGate),
+		Routes:      NewRouteFinder(cfg.Backend, cfg.RemoteCaller, cfg.Authorizer),
 		Proposer: &Proposer{
 			cfg: &cfg, backend: cfg.Backend, callTracker: callTracker, admission: admission,
 			metadataChanges: flow.NewFairQueue(concurrentMetadataChangesMax),

@@ -100,10 +100,10 @@ func RouteToLeaderAndAudit[T any](
 func (s *RouteFinder) StartAuditedCall(ctx context.Context, req any) (context.Context, *audit.Call) {
 	return audit.StartCall(ctx,
 		audit.Origin{
-			Gate:      s.accessGate,
-			Node:      uint64(s.backend.Node()),
-			Meta:      s.backend.Table().Meta,
-			Forwarded: OriginFromContext(ctx).ForwardedHops > 0,
+			Authorizer: s.authorizer,
+			Node:       uint64(s.backend.Node()),
+			Meta:       s.backend.Table().Meta,
+			Forwarded:  OriginFromContext(ctx).ForwardedHops > 0,
 		}, req, rpcs.AuditActions)
 }
 

@@ -60,12 +60,12 @@ type RoutingBackend interface {
 type RouteFinder struct {
 	backend      RoutingBackend
 	remoteCaller RemoteCaller
-	accessGate   *access.Gate // receives the audit events of routed requests
+	authorizer   *access.Authorizer // receives the audit events of routed requests
 }
 
 // NewRouteFinder returns the Finder of a node.
-func NewRouteFinder(backend RoutingBackend, remoteCaller RemoteCaller, accessGate *access.Gate) *RouteFinder {
-	return &RouteFinder{backend: backend, remoteCaller: remoteCaller, accessGate: accessGate}
+func NewRouteFinder(backend RoutingBackend, remoteCaller RemoteCaller, accessGate *access.Authorizer) *RouteFinder {
+	return &RouteFinder{backend: backend, remoteCaller: remoteCaller, authorizer: accessGate}
 }
 
 // FindLeader returns the route to the leader of g, using only local state.

@@ -19,13 +19,15 @@ type TopicAuthorizer interface {
 // Authorizer checks the permissions of one call and filters its response.
 type Authorizer struct {
 	ctx    context.Context
-	gate   *access.Gate
+	gate   *access.Authorizer
 	meta   *metadata.State
 	topics TopicAuthorizer
 }
 
 // NewAuthorizer returns the Authorizer for a call by the caller in ctx.
-func NewAuthorizer(ctx context.Context, gate *access.Gate, meta *metadata.State, topics TopicAuthorizer) *Authorizer {
+func NewAuthorizer(
+	ctx context.Context, gate *access.Authorizer, meta *metadata.State, topics TopicAuthorizer,
+) *Authorizer {
 	return &Authorizer{ctx: ctx, gate: gate, meta: meta, topics: topics}
 }
 

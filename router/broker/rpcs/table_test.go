@@ -42,7 +42,7 @@ func TestEveryRPCHasOneRow(t *testing.T) {
 
 func TestRPCWithoutRowIsDenied(t *testing.T) {
 	for _, enabled := range []bool{false, true} {
-		gate := access.NewGate(access.Config{Meta: metadata.EmptyState, Insists: enabled})
+		gate := access.NewAuthorizer(access.Config{Meta: metadata.EmptyState, Insists: enabled})
 		// A context without a caller stands for the node itself, which has every permission.
 		a := NewAuthorizer(t.Context(), gate, metadata.EmptyState(), nil)
 

@@ -112,7 +112,7 @@ func describeTransaction(
 			resp.HasOffsets = true
 		case byName[t.GetName()] != nil:
 			byName[t.GetName()].Partitions = append(byName[t.GetName()].Partitions, p)
-		case d.Config.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()}):
+		case d.Config.Authorizer.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()}):
 			byName[t.GetName()] = &multiraftv1.DescribeTransactionResponse_Topic{
 				Name:       t.GetName(),
 				Partitions: []uint32{p},
@@ -208,7 +208,7 @@ func (s *TransactionAdmin) listFromOneCoordinator(
 	ctx context.Context, req *multiraftv1.ListTransactionsRequest,
 ) (*multiraftv1.ListTransactionsResponse, error) {
 	g := raftcore.GroupID(s.deps.Backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId())
-	gate := s.deps.Config.AccessGate
+	gate := s.deps.Config.Authorizer
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.ListTransactionsResponse, error) {
 			all, err := listCoordinatorTransactions(ctx, s.deps, g, func(t transaction.Summary) bool {

@@ -52,7 +52,7 @@ func Run(t *testing.T, options Options, test func(*testing.T, *Fixture)) {
 			Backend:         f.Backend,
 			RemoteCaller:    unreachablePeers{},
 			Counters:        new(dispatch.Counters),
-			AccessGate:      access.NewGate(access.Config{Meta: f.Meta, Admins: []string{"User:" + Admin}}),
+			Authorizer:      access.NewAuthorizer(access.Config{Meta: f.Meta, Admins: []string{"User:" + Admin}}),
 			Quotas:          access.NewQuotas(f.Meta, time.Now, new(access.QuotaCounters)),
 			RecordBytesMax:  1 << 20,
 			BatchBytesMax:   1 << 20,

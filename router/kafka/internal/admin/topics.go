@@ -155,7 +155,7 @@ func (h *TopicHandler) describeNewTopic(
 	}
 
 	got.TopicID = t.id
-	if !h.authorizer.AccessGate.Allows(ctx, acl.DescribeConfigs, acl.Resource{Kind: acl.Topic, Name: t.spec.Name}) {
+	if !h.authorizer.Access.Allows(ctx, acl.DescribeConfigs, acl.Resource{Kind: acl.Topic, Name: t.spec.Name}) {
 		got.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 		return got
 	}

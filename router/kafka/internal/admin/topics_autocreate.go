@@ -16,7 +16,7 @@ import (
 
 // AutoCreateAndAudit calls autoCreateTopic, and logs the outcome.
 func (h *TopicHandler) AutoCreateAndAudit(ctx context.Context, name string) (*metav1.Topic, error) {
-	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.AccessGate)
+	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.Access)
 	t, err := h.autoCreateTopic(ctx, name)
 	code, message := handler.CodeWithMessage(err)
 	request.LogActionResult(handler.NewAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code,

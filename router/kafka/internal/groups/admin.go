@@ -53,7 +53,7 @@ func (h *Handler) describeGroup(
 // moment. Call it after filtering a response by ACLs. Without usable ACLs the filter removes every
 // entry, and the client must retry instead of accepting the empty result.
 func (h *Handler) checkACLsCurrent(ctx context.Context) error {
-	return h.authorizer.AccessGate.CheckCurrent(ctx, acl.Resource{Kind: acl.Group, Name: acl.AnyName})
+	return h.authorizer.Access.CheckCurrent(ctx, acl.Resource{Kind: acl.Group, Name: acl.AnyName})
 }
 
 // DescribeGroups describes classic consumer groups. An unknown consumer group has the state Dead,

@@ -25,7 +25,7 @@ func (h *Handler) authorizeConsumerHeartbeat(ctx context.Context, req *kmsg.Cons
 // groupUsesUnauthorizedTopic reports whether a KIP-848 consumer group uses a topic that the caller
 // may not describe. It checks the subscriptions and assignments of all members.
 func (h *Handler) groupUsesUnauthorizedTopic(ctx context.Context, d coordinator.GroupDescription) bool {
-	return h.authorizer.AccessGate.On() &&
+	return h.authorizer.Access.On() &&
 		slices.ContainsFunc(d.ServerAssignedMembers, func(m *coordinatorv1.Consumer) bool {
 			names := slices.Clone(m.GetTopics())
 			for _, of := range slices.Concat(m.GetReads(), m.GetTarget()) {
@@ -41,7 +41,7 @@ func (h *Handler) groupUsesUnauthorizedTopic(ctx context.Context, d coordinator.
 // that the caller may not describe. It checks the member's subscription and assignment, and returns
 // true if it cannot decode them.
 func (h *Handler) memberUsesUnauthorizedTopic(ctx context.Context, protocol string, m *coordinatorv1.Member) bool {
-	if !h.authorizer.AccessGate.On() || protocol != groupTypeConsumer {
+	if !h.authorizer.Access.On() || protocol != groupTypeConsumer {
 		return false
 	}
 

@@ -54,9 +54,9 @@ func (h *Handler) ConsumerHeartbeat(
 
 	beat := h.newConsumerHeartbeat(req, clientID, guard.ClientHost(ctx))
 	beat.User = access.UserFromContext(ctx)
-	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.AccessGate.On() {
+	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.Access.On() {
 		beat.TopicFilter = describableTopicFilter{
-			h.authorizer.AccessGate,
+			h.authorizer.Access,
 			access.Caller{User: caller.User, Host: caller.Host, Certificate: caller.Certificate, Groups: caller.Groups},
 		}
 	}
@@ -89,7 +89,7 @@ func (h *Handler) ConsumerHeartbeat(
 // group would revoke the member's partitions. The member gains no access from this, because its
 // heartbeats are denied during the outage.
 type describableTopicFilter struct {
-	gate       *access.Gate
+	gate       *access.Authorizer
 	subscriber access.Caller
 }
 

@@ -15,7 +15,7 @@ import (
 // Authorizer checks requests against the ACLs, and hides the topics and consumer groups that the
 // caller may not describe. The context of each call identifies the caller.
 type Authorizer struct {
-	AccessGate     *access.Gate
+	Access         *access.Authorizer
 	broker         *broker.Local
 	metadataLookup *MetadataLookup
 	requiredOpsFor func(kmsg.Request) RequiredOps // returns the operations that each request type requires
@@ -24,9 +24,9 @@ type Authorizer struct {
 // NewAuthorizer returns an Authorizer that requires the operations that requiredOpsFor returns for
 // a request.
 func NewAuthorizer(
-	gate *access.Gate, b *broker.Local, lookup *MetadataLookup, requiredOpsFor func(kmsg.Request) RequiredOps,
+	gate *access.Authorizer, b *broker.Local, lookup *MetadataLookup, requiredOpsFor func(kmsg.Request) RequiredOps,
 ) *Authorizer {
-	return &Authorizer{AccessGate: gate, broker: b, metadataLookup: lookup, requiredOpsFor: requiredOpsFor}
+	return &Authorizer{Access: gate, broker: b, metadataLookup: lookup, requiredOpsFor: requiredOpsFor}
 }
 
 // RequiredOps holds the ACL operations that a request type requires. The caller needs them on
@@ -49,10 +49,10 @@ func (n RequiredOps) ForResourceKind(kind acl.Kind) acl.Operation {
 // checkPermission returns an error unless the caller has the permission that req requires on the
 // named resource. The result does not reveal whether the resource exists.
 func (a *Authorizer) checkPermission(ctx context.Context, req kmsg.Request, kind acl.Kind, name string) error {
-	if !a.AccessGate.On() {
+	if !a.Access.On() {
 		return nil
 	}
-	return a.AccessGate.May(ctx, a.requiredOpsFor(req).ForResourceKind(kind), acl.Resource{Kind: kind, Name: name})
+	return a.Access.May(ctx, a.requiredOpsFor(req).ForResourceKind(kind), acl.Resource{Kind: kind, Name: name})
 }
 
 // AuthorizeTopic returns an error unless the caller may send req for the topic.
@@ -80,13 +80,13 @@ func (a *Authorizer) AuthorizeCluster(ctx context.Context, req kmsg.Request) err
 // req for all topics and consumer groups. It writes no denial to the audit log if the permission is
 // missing.
 func (a *Authorizer) HasClusterPermission(ctx context.Context, req kmsg.Request) bool {
-	return a.AccessGate.Allows(ctx, a.requiredOpsFor(req).Cluster, acl.ClusterResource)
+	return a.Access.Allows(ctx, a.requiredOpsFor(req).Cluster, acl.ClusterResource)
 }
 
 // DescribableTopics returns all topics that the caller may describe.
 func (a *Authorizer) DescribableTopics(ctx context.Context) (visible []*metav1.Topic) {
 	all := a.broker.Table().Meta.TopicsByName()
-	if !a.AccessGate.On() {
+	if !a.Access.On() {
 		return all
 	}
 
@@ -101,19 +101,19 @@ func (a *Authorizer) DescribableTopics(ctx context.Context) (visible []*metav1.T
 // CanDescribeTopic reports whether the caller may know that the topic exists. Responses omit the
 // topics and consumer groups that the caller may not describe.
 func (a *Authorizer) CanDescribeTopic(ctx context.Context, name string) bool {
-	return a.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
+	return a.Access.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
 // CanDescribeGroup reports whether the caller may know that the consumer group exists.
 func (a *Authorizer) CanDescribeGroup(ctx context.Context, name string) bool {
-	return a.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Group, Name: name})
+	return a.Access.Sees(ctx, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 // AuthorizedOperations returns the operations that the caller may perform on a resource, as Kafka's
 // bit field: bit n is set if operation n is allowed.
 func (a *Authorizer) AuthorizedOperations(ctx context.Context, on acl.Resource) (bits int32) {
 	for _, op := range on.Kind.Operations() {
-		if op != acl.All && a.AccessGate.Allows(ctx, op, on) {
+		if op != acl.All && a.Access.Allows(ctx, op, on) {
 			bits |= 1 << op
 		}
 	}
@@ -145,25 +145,25 @@ func (a *Authorizer) CheckCanWriteAnyTopic(ctx context.Context, req *kmsg.InitPr
 	if a.HasClusterPermission(ctx, req) {
 		return nil
 	}
-	return a.AccessGate.MaySome(ctx, a.requiredOpsFor(req).Topic, acl.Topic)
+	return a.Access.MaySome(ctx, a.requiredOpsFor(req).Topic, acl.Topic)
 }
 
 // AuthorizeCreateTopic returns an error unless the caller may create the topic, either with
 // CreateTopics or by auto-creation.
 func (a *Authorizer) AuthorizeCreateTopic(ctx context.Context, name string) error {
-	return a.AccessGate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
+	return a.Access.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
 }
 
 // AuthorizeConfigRequest authorizes a config request on the resource that ConfigResource returns.
 func (a *Authorizer) AuthorizeConfigRequest(
 	ctx context.Context, req kmsg.Request, kind kmsg.ConfigResourceType, name string,
 ) error {
-	if !a.AccessGate.On() {
+	if !a.Access.On() {
 		return nil
 	}
 
 	// A config request requires the same operation on every kind of resource.
-	return a.AccessGate.May(ctx, a.requiredOpsFor(req).Cluster, ConfigResource(kind, name))
+	return a.Access.May(ctx, a.requiredOpsFor(req).Cluster, ConfigResource(kind, name))
 }
 
 // ConfigResource returns the ACL resource that protects configs: their topic, their group, or else

@@ -60,7 +60,7 @@ func (h *Admin) admitChange(ctx context.Context, req kmsg.Request, group string)
 // checkACLsCurrent returns a retriable error if topics may have been hidden only because the node's
 // ACLs are stale.
 func (h *Admin) checkACLsCurrent(ctx context.Context, group string) error {
-	return h.authorizer.AccessGate.CheckCurrent(ctx, groupResource(group))
+	return h.authorizer.Access.CheckCurrent(ctx, groupResource(group))
 }
 
 func groupResource(name string) acl.Resource { return acl.Resource{Kind: acl.Group, Name: name} }

@@ -165,7 +165,7 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 		// librdkafka, which sends version 1, always polls one node at a time.
 		PollsOneNode: req.Version == 1 || req.ShareAcquireMode == recordLimitMode,
 		ReserveMemory: func(ctx context.Context) error {
-			if r.authorizer.AccessGate.State() != r.accessState || r.broker.Quotas().Owed(ctx, access.Reads) > 0 {
+			if r.authorizer.Access.State() != r.accessState || r.broker.Quotas().Owed(ctx, access.Reads) > 0 {
 				return errAdmissionStale
 			}
 			return r.conn.ReserveResponse(ctx, responseCopies*fetchBytesMax)

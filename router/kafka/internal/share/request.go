@@ -75,7 +75,7 @@ func (h *Handler) newSessionRequest(conn Conn, req kmsg.Request) *sessionRequest
 		Handler:     h,
 		conn:        conn,
 		req:         req,
-		accessState: h.authorizer.AccessGate.State(),
+		accessState: h.authorizer.Access.State(),
 		results:     map[partitionKey]*partitionResult{},
 		topics:      map[[16]byte]topicLookup{},
 	}

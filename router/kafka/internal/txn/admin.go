@@ -123,7 +123,7 @@ func (h *Handler) ListTransactions(ctx context.Context, req *kmsg.ListTransactio
 
 	filter, unknownStates := listTransactionsFilter(req, time.Now().UnixMilli())
 	all, err := h.broker.Transactions().List(ctx, filter)
-	gate := h.authorizer.AccessGate
+	gate := h.authorizer.Access
 
 	// Filter by ID pattern and ACL here. Both checks are too slow to run in filter, which is called
 	// on the coordinator's goroutine.
