@@ -21,7 +21,7 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		return
 	}
 
-	known, _ := p.clusterMetadata.KnownByAll()
+	known, _ := p.clusterMetadata.SupportedByAll()
 	if known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 &&
 		p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
 		p.clusterVersionToFinalize = known

@@ -20,9 +20,9 @@ const InitialTopicIDMax = 1 << 52
 // decreases.
 func (s *State) Version() raftcore.Version { return max(raftcore.Version2, s.clusterVersion) }
 
-// KnownByAll returns the highest cluster version that all nodes support. It also returns the sorted
+// SupportedByAll returns the highest cluster version that all nodes support. It also returns the sorted
 // IDs of the outdated nodes: those that support a lower version than some other node.
-func (s *State) KnownByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeID) {
+func (s *State) SupportedByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeID) {
 	lowest := raftcore.Version(math.MaxUint32)
 	highest := raftcore.Version2
 	for _, n := range s.nodes {

@@ -83,13 +83,13 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 		w.mustApplyCommand(registerNodeWithVersionCmd(uint64(node+1), v))
 	}
 
-	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 ||
+	if v, behind := w.machine.State().SupportedByAll(); v != raftcore.Version2 ||
 		!slices.Equal(behind, []raftcore.NodeID{2}) {
 		t.Fatalf("KnownByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
 	}
 
 	w.mustApplyCommand(registerNodeWithVersionCmd(2, raftcore.Version3))
-	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version3 || behind != nil {
+	if v, behind := w.machine.State().SupportedByAll(); v != raftcore.Version3 || behind != nil {
 		t.Fatalf("KnownByAll() after upgrading node 2 = version %d, outdated nodes %v, want 3 and none", v, behind)
 	}
 

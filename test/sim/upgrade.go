@@ -83,7 +83,7 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 	}
 
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
-		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.LatestSupportedVersion {
+		if known, _ := l.routerCore.Table().Meta.SupportedByAll(); known == raftcore.LatestSupportedVersion {
 			l.routerCore.Raise(known)
 		}
 	}

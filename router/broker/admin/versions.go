@@ -43,7 +43,7 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Rep
 	}
 
 	meta := s.deps.Backend.Table().Meta
-	known, behind := meta.KnownByAll()
+	known, behind := meta.SupportedByAll()
 	if known <= meta.Version() && len(behind) > 0 {
 		return 0, reason.Errorf(reason.UpgradeIncomplete,
 			"cannot finalize the upgrade: nodes %v support only cluster version %d; "+

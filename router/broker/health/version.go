@@ -11,7 +11,7 @@ import (
 // upgradeProgressNotes returns informational notes on the progress of an upgrade. They do not make
 // the cluster unhealthy, because a rolling upgrade waits for a healthy cluster after each node.
 func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
-	known, behind := c.meta.KnownByAll()
+	known, behind := c.meta.SupportedByAll()
 	switch {
 	case len(behind) > 0:
 		return []*multiraftv1.HealthReason{{

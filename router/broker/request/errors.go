@@ -51,7 +51,7 @@ func NoCoordinators() error {
 func NeedsUpgrade(core TableSource, featureName string, f raftcore.Feature) error {
 	v := f.Version()
 	meta := core.Table().Meta
-	if known, behind := meta.KnownByAll(); known < v {
+	if known, behind := meta.SupportedByAll(); known < v {
 		return reason.Errorf(reason.UpgradeIncomplete,
 			"%s requires cluster version %d, but nodes %v run an earlier build: "+
 				"upgrade them, then run mrctl cluster finalize", featureName, v, behind)
