@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/aclspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 )
@@ -26,7 +26,7 @@ import (
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, pattern, _ := strings.Cut(resource, ":")
 	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind}
-	r.Name, r.Prefixed = aclspec.ParsePattern(pattern)
+	r.Name, r.Prefixed = accessspec.ParsePattern(pattern)
 	return r
 }
 

@@ -7,14 +7,14 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // WithClientID returns an option for [Config.DialOptions] that names the application, like Kafka's
 // client.id. Quotas and "mrctl top" use the ID. It must be printable ASCII, of at most 255 bytes.
 func WithClientID(id string) (grpc.DialOption, error) {
-	if len(id) > quotaspec.ClientIDBytesMax ||
+	if len(id) > accessspec.ClientIDBytesMax ||
 		strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil, errors.New("a client ID must be printable ASCII, of at most 255 bytes")
 	}

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -80,7 +80,7 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 			// Either the node does not know the partition yet, or the topic was deleted and the
 			// coordinator will revoke the partition. Retry in both cases.
 			r.terminalErr = nil
-			sleep.For(ctx, retryDelayMax)
+			async.Sleep(ctx, retryDelayMax)
 			c.err = ctx.Err()
 			if c.err == nil {
 				continue

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -27,7 +27,7 @@ func (r *metadataRefresher) run() {
 
 		r.renewProducerIDs()
 		r.refreshPartitionLeaders()
-		if !sleep.For(r.producer.ctx, metadataRefreshIntervalMin) {
+		if !async.Sleep(r.producer.ctx, metadataRefreshIntervalMin) {
 			return
 		}
 

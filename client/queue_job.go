@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -156,7 +156,7 @@ func (w *worker) chooseAction(job Job, result error) multiraftv1.AcknowledgeActi
 // record can still be accepted.
 func (w *worker) renewLock(ctx context.Context, d *delivery, job Job, lock time.Duration) {
 	var rejectedReceipt string
-	for sleep.For(ctx, max(lock/renewalsPerLock, retryDelayMin)) {
+	for async.Sleep(ctx, max(lock/renewalsPerLock, retryDelayMin)) {
 		receipt := w.latestReceipt(d)
 		if receipt == rejectedReceipt {
 			continue

@@ -11,8 +11,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -243,7 +243,7 @@ func (w *worker) warnAboutRecreatedTopics(topics []string) {
 		if !slices.Contains(w.recreatedTopics, topic) {
 			w.logger.Warn("multiraftd: the queue does not read a topic that was deleted and created again",
 				"queue", w.queue, "topic", topic,
-				"try", quote.Command("mrctl queue alter %s --add-topic %s", w.queue, topic))
+				"try", usertext.Command("mrctl queue alter %s --add-topic %s", w.queue, topic))
 		}
 	}
 	w.recreatedTopics = topics
@@ -308,7 +308,7 @@ func (w *worker) fail(err error) {
 func outlive(parent context.Context, by time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	unregister := context.AfterFunc(parent, func() {
-		if sleep.For(ctx, by) {
+		if async.Sleep(ctx, by) {
 			cancel()
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -213,7 +213,7 @@ func (p *nodeProber) watchStream(streamCtx context.Context, conn *grpc.ClientCon
 // which cancels the read streams on conn.
 func (p *nodeProber) run(probe *nodeProbe, conn *grpc.ClientConn) {
 	defer probe.cancel()
-	for sleep.For(probe.ctx, p.interval) {
+	for async.Sleep(probe.ctx, p.interval) {
 		ctx, cancel := context.WithTimeout(probe.ctx, p.timeout)
 		var sentTo peer.Peer
 		_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.Peer(&sentTo))

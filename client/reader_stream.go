@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -137,7 +137,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	}
 
 	r.consecutiveFailures++
-	sleep.For(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
+	async.Sleep(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
 	return ctx.Err()
 }
 

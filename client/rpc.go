@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
@@ -127,7 +127,7 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 			return res.err
 		}
 
-		if !sleep.For(ctx, backoffDelay(tries, retryDelayForError(res.err, tries))) {
+		if !async.Sleep(ctx, backoffDelay(tries, retryDelayForError(res.err, tries))) {
 			return fmt.Errorf("%w: %w", ctx.Err(), res.err)
 		}
 	}

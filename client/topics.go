@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -247,7 +247,7 @@ func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64)
 		if err = f(desc.GetTopicId()); !errors.Is(err, UnknownTopic) || tries == unknownTopicTriesMax {
 			return desc.GetTopicId(), err
 		}
-		if !sleep.For(ctx, backoffDelay(tries, 0)) {
+		if !async.Sleep(ctx, backoffDelay(tries, 0)) {
 			return 0, ctx.Err()
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -203,7 +203,7 @@ func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
 }
 
 func (r *rollback) requireQuiet(ctx context.Context, period time.Duration) error {
-	if !sleep.For(ctx, period) {
+	if !async.Sleep(ctx, period) {
 		return ctx.Err()
 	}
 

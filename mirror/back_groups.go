@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -186,6 +186,6 @@ func (r *rollback) checkNoPendingOffsets(ctx context.Context, earlier []*multira
 			return err
 		}
 		return fmt.Errorf("an open transaction in this cluster may change committed offsets; let its producer end it, "+
-			"or run %s, and run the command again", quote.Command("mrctl txn abort %s", t.GetTransactionalId()))
+			"or run %s, and run the command again", usertext.Command("mrctl txn abort %s", t.GetTransactionalId()))
 	})...)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -70,7 +70,7 @@ func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, sour
 
 		code, isCode := errors.AsType[*kerr.Error](err)
 		isFinal := err == nil || isCode && !code.Retriable && code != kerr.FencedLeaderEpoch
-		if isFinal || !sleep.For(ctx, backRetryInterval) {
+		if isFinal || !async.Sleep(ctx, backRetryInterval) {
 			return err
 		}
 	}

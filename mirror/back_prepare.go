@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -107,7 +107,7 @@ func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) err
 
 	if len(undo) > 0 {
 		r.result.addNote("topic "+t.GetName(), "compaction or timestamp settings stay suspended at the source",
-			"after the last mrctl mirror back, run "+quote.Command(
+			"after the last mrctl mirror back, run "+usertext.Command(
 				"kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --add-config %s",
 				t.GetName(), strings.Join(undo, ",")))
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -224,7 +224,7 @@ func TestBackRefusesActiveProducers(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		producer.Go(func() {
-			for sleep.For(ctx, backQuietPeriod/3) {
+			for async.Sleep(ctx, backQuietPeriod/3) {
 				here.Produce("orders", "c")
 			}
 		})

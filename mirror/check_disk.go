@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -54,9 +54,9 @@ func reviewDiskSpace(bytes float64, replicas uint32, free []float64) (f Findings
 		bytes/mebibyte, replicas, len(free), total/mebibyte)
 	if usable < bytes*float64(replicas) {
 		fix := "add disk space or nodes, lower the retention at the source, or select fewer topics"
-		if replicas < topicdefaults.ReplicationFactor {
+		if replicas < topicsetting.DefaultReplicationFactor {
 			fix += fmt.Sprintf(". Up to %d nodes, each new node also adds a replica, so only further nodes help",
-				topicdefaults.ReplicationFactor)
+				topicsetting.DefaultReplicationFactor)
 		}
 		f.addProblem("disk space", message+", which is too little, or on too few nodes", fix)
 	} else {

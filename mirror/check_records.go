@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
@@ -189,7 +189,7 @@ func (c *checker) scanPartition(
 			check.hasTransaction = true
 			return nil
 		default:
-			sleep.For(ctx, scanRetryPause)
+			async.Sleep(ctx, scanRetryPause)
 		}
 	}
 	return nil

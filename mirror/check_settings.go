@@ -10,10 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -33,7 +32,7 @@ func (c *checker) checkSettings(ctx context.Context, topic string) {
 	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
 
 	if values, err := clusters.SettingsToCopy(described, c.mirrors); err == nil { // reviewSettings reports err
-		c.result.merge(reviewSubjects(ctx, c.Local, topic, schemarules.OfMap(values)))
+		c.result.merge(reviewSubjects(ctx, c.Local, topic, topicsetting.SchemaRulesOfMap(values)))
 	}
 }
 
@@ -87,9 +86,9 @@ func reviewSettings(
 		case d.Name == topicsetting.MinCompactionLagMs && err == nil && number == math.MaxInt64:
 			f.addNote(subject, text+" suspends compaction, and is copied; mrctl mirror back leaves this value",
 				"restore the settings with the command that mrctl mirror back printed, or use the broker's default: "+
-					quote.Command("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
+					usertext.Command("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
 						strings.TrimPrefix(subject, "topic "), d.Name))
-		case schemarules.IsCustomStrategy(d.Name, *d.Value):
+		case topicsetting.IsCustomStrategy(d.Name, *d.Value):
 			f.addNote(subject, text+" is not supported, so the copy uses TopicNameStrategy",
 				"if the topic validates schemas, register them under that strategy's subject, or turn the "+
 					"validation off after the promotion")
@@ -99,7 +98,8 @@ func reviewSettings(
 		case d.Name == topicsetting.RemoteStorageEnable && *d.Value == "true":
 			f.addNote(subject, text+" is not copied, so the copy keeps all records on the nodes",
 				"if they do not fit there, turn tiered storage on once the copy exists: "+
-					quote.Command("mrctl topic alter %s --local-retention 1d", strings.TrimPrefix(subject, "topic ")))
+					usertext.Command("mrctl topic alter %s --local-retention 1d",
+						strings.TrimPrefix(subject, "topic ")))
 		case d.Name == topicsetting.MinInsyncReplicas && exceeds(cluster.GetDefaultReplicas()/2+1):
 			f.addNote(subject, text+" is omitted, and is more than a majority of the replicas here",
 				"raise the replication factor of the copy with mrctl topic alter")

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
@@ -23,9 +23,9 @@ func (e *UnsafeError) Error() string {
 	var text strings.Builder
 	text.WriteString("no topic was promoted:")
 	for _, r := range all[:min(len(all), obstaclesShownMax)] {
-		fmt.Fprintf(&text, "\n  %s", quote.Printable(r.What+": "+r.Why))
+		fmt.Fprintf(&text, "\n  %s", usertext.Printable(r.What+": "+r.Why))
 		if r.Try != "" {
-			fmt.Fprintf(&text, "\n    fix: %s", quote.Printable(r.Try))
+			fmt.Fprintf(&text, "\n    fix: %s", usertext.Printable(r.Try))
 		}
 	}
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -165,7 +165,7 @@ func (in *inspector) readGroups(
 }
 
 func riskOfGroupError(group string, err error) safety.Risk {
-	what := fmt.Sprintf("the offsets of consumer group %s cannot be copied", quote.Word(group))
+	what := fmt.Sprintf("the offsets of consumer group %s cannot be copied", usertext.Word(group))
 	r := clusters.RiskOfError(what, group, err)
 	if clusters.Diagnose(err).Advice != safety.Finalize {
 		r.Try = safety.FixOrExcludeGroup.For(group)

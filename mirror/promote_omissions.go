@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -128,7 +128,7 @@ func reportedRisks(
 	}
 
 	for _, g := range mirrors.GetGroups() {
-		what := fmt.Sprintf("consumer group %s lacks its last offsets", quote.Word(g.GetGroup()))
+		what := fmt.Sprintf("consumer group %s lacks its last offsets", usertext.Word(g.GetGroup()))
 		switch {
 		case g.GetError() != "":
 			add(what, g.GetError())

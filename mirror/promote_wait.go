@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/safety"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -75,7 +75,7 @@ func (p *promoter) observe(ctx context.Context) (*assessment, error) {
 
 	p.cfg.OnWait(fmt.Sprintf("watching the source for %v", p.cfg.Quiet))
 	first := time.Since(start)
-	if !sleep.For(ctx, max(0, p.cfg.Quiet-first)) {
+	if !async.Sleep(ctx, max(0, p.cfg.Quiet-first)) {
 		return nil, ctx.Err()
 	}
 	return p.assess(ctx)
@@ -111,7 +111,7 @@ func (p *promoter) awaitSafety(parent context.Context) (*assessment, error) {
 		}
 
 		p.cfg.OnWait(waitingFor[0].What + ": " + waitingFor[0].Why)
-		sleep.For(ctx, p.pauseAfter(time.Since(start), waitingFor))
+		async.Sleep(ctx, p.pauseAfter(time.Since(start), waitingFor))
 	}
 }
 

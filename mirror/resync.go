@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -219,7 +219,7 @@ func (r *resync) stopWrites(ctx context.Context) error {
 	if err := r.start(ctx, req); err != nil {
 		return err
 	}
-	if !sleep.For(ctx, backQuietPeriod) { // each node rejects producers once it has the new metadata
+	if !async.Sleep(ctx, backQuietPeriod) { // each node rejects producers once it has the new metadata
 		return ctx.Err()
 	}
 	if err := r.checkUnchanged(ctx); err != nil {

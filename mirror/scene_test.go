@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -262,7 +262,7 @@ func (c *testCluster) keepWriting(topic string) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for sleep.For(ctx, time.Second) {
+		for async.Sleep(ctx, time.Second) {
 			// A canceled append could still be stored after stop has returned.
 			_, err := c.AppendOnce(c.t.Context(), topic, 0, client.Record{})
 			if err != nil && c.t.Context().Err() == nil {

@@ -5,13 +5,15 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 )
 
 // reviewSubjects reports the subjects that a topic's schema validation needs in the local cluster, and
 // that are missing there. The copier is exempt from validation, so they matter after the promotion.
-func reviewSubjects(ctx context.Context, local *client.Client, topic string, rules schemarules.Rules) (f Findings) {
+func reviewSubjects(
+	ctx context.Context, local *client.Client, topic string, rules topicsetting.SchemaRules,
+) (f Findings) {
 	if !rules.IsEnabled() {
 		return f
 	}
@@ -38,7 +40,7 @@ func reviewSubjects(ctx context.Context, local *client.Client, topic string, rul
 
 func (p *promoter) reviewSubjects(ctx context.Context, found *assessment) (f Findings) {
 	for _, t := range found.topics {
-		f.merge(reviewSubjects(ctx, p.Local, t.GetName(), schemarules.Of(t.local.GetSettings())))
+		f.merge(reviewSubjects(ctx, p.Local, t.GetName(), topicsetting.SchemaRulesOf(t.local.GetSettings())))
 	}
 	return f
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
 func TestMirrorCopiesSchemaValidation(t *testing.T) {
@@ -20,8 +20,8 @@ func TestMirrorCopiesSchemaValidation(t *testing.T) {
 			s.t.Errorf("Promote() = %+v, %v, want a note about the subject", promotion, err)
 		}
 
-		got := schemarules.Of(s.here.describe("orders").GetSettings())
-		if want := schemarules.Of(s.old.describe("orders").GetSettings()); got != want || !got.IsEnabled() {
+		got := topicsetting.SchemaRulesOf(s.here.describe("orders").GetSettings())
+		if want := topicsetting.SchemaRulesOf(s.old.describe("orders").GetSettings()); got != want || !got.IsEnabled() {
 			s.t.Errorf("the copy has the rules %+v, want %+v", got, want)
 		}
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -68,7 +68,7 @@ func describeShareGroupMove(g kadm.ListedGroup, starts []source.CommittedOffset)
 // formatQueueCommands returns one shell command line. mrctl queue create starts at the beginning of
 // the log, so only positive offsets need a reset. Kafka reports -1 for an unused partition.
 func formatQueueCommands(group string, starts []source.CommittedOffset) string {
-	name := quote.Word(group)
+	name := usertext.Word(group)
 	if strings.HasPrefix(group, "-") {
 		name = "-- " + name
 	}
@@ -76,11 +76,11 @@ func formatQueueCommands(group string, starts []source.CommittedOffset) string {
 	var topics, resets strings.Builder
 	for i, o := range starts {
 		if i == 0 || starts[i-1].Topic != o.Topic {
-			fmt.Fprintf(&topics, " --topic %s", quote.Word(o.Topic))
+			fmt.Fprintf(&topics, " --topic %s", usertext.Word(o.Topic))
 		}
 		if o.Offset > 0 {
 			fmt.Fprintf(&resets, " && mrctl queue reset --topic %s --partition %d --to %d %s",
-				quote.Word(o.Topic), o.Partition, o.Offset, name)
+				usertext.Word(o.Topic), o.Partition, o.Offset, name)
 		}
 	}
 	return fmt.Sprintf("mrctl queue create%s %s%s", &topics, name, &resets)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -152,7 +152,7 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 				"Restore the data directory of node %d, or replace the node. "+
 				"To replace it, run mrctl node remove %d --force, "+
 				"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap",
-				a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, quote.Word(f.peerAddrs[id])),
+				a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, usertext.Word(f.peerAddrs[id])),
 		}
 	}
 

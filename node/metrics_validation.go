@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/node/internal/metrics"
 )
 
@@ -24,9 +24,9 @@ func (f *nodeMetrics) addSchemaValidationCounters(set *metrics.Set) {
 	}
 	for _, t := range f.broker.InvalidRecords.Totals() {
 		add(unchecked, t.UncheckedBatches, t.Topic)
-		for cause := range schemarules.CauseCount {
-			add(invalid, t.Rejected[cause], t.Topic, schemarules.RejectMode, cause.String())
-			add(invalid, t.Reported[cause], t.Topic, schemarules.ReportMode, cause.String())
+		for cause := range topicsetting.CauseCount {
+			add(invalid, t.Rejected[cause], t.Topic, topicsetting.RejectMode, cause.String())
+			add(invalid, t.Reported[cause], t.Topic, topicsetting.ReportMode, cause.String())
 		}
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // untilNextMultiple returns the time until the next multiple of interval after origin.
@@ -43,7 +43,7 @@ func startupPollInterval(waited, limit time.Duration) time.Duration {
 // awaitStartupStep polls isDone until it returns true. It returns false if ctx is done first.
 func awaitStartupStep(ctx context.Context, isDone func() bool) bool {
 	for began := time.Now(); !isDone(); {
-		if !sleep.For(ctx, startupPollInterval(time.Since(began), registrationCheckInterval)) {
+		if !async.Sleep(ctx, startupPollInterval(time.Since(began), registrationCheckInterval)) {
 			return false
 		}
 	}

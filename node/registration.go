@@ -14,12 +14,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/capacity"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/node/internal/diskmonitor"
-	"github.com/multiraftd/multiraftd/proto/lineage"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -102,7 +102,7 @@ func (r *registration) registrationLoop(ctx context.Context, timerOrigin time.Ti
 		if !ready {
 			pause = startupPollInterval(time.Since(began), registrationCheckInterval)
 		}
-		if !sleep.For(ctx, pause) {
+		if !async.Sleep(ctx, pause) {
 			return
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry/formats"
@@ -31,8 +31,9 @@ func (h *sharedNodeState) registryHasSubject(ctx context.Context, subject string
 }
 
 func (h *sharedNodeState) validateSchemas(
-	ctx context.Context, topic string, rules schemarules.Rules, batch []byte, waitMax time.Duration, beforeWait func(),
-) (schemarules.Result, error) {
+	ctx context.Context, topic string, rules topicsetting.SchemaRules, batch []byte, waitMax time.Duration,
+	beforeWait func(),
+) (topicsetting.ValidationResult, error) {
 	return h.schemaRegistry.Validator.Validate(ctx, topic, rules, batch, waitMax, beforeWait)
 }
 

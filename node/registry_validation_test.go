@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/registry"
@@ -204,7 +204,7 @@ func TestSchemaValidationRejectsNothingWithoutRegistry(t *testing.T) {
 		f.Stop(2)
 		f.Stop(3)
 
-		rules := schemarules.OfMap(map[string]string{"confluent.value.schema.validation": "true"})
+		rules := topicsetting.SchemaRulesOfMap(map[string]string{"confluent.value.schema.validation": "true"})
 		for id, isKnown := range map[int]bool{id: true, id + 1: false} {
 			batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: framed(id, "")}})
 			must(t, err)

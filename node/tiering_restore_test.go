@@ -18,8 +18,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/remoteformat"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -283,7 +283,7 @@ func (p *interruptingPlace) ListPrefix(ctx context.Context, prefix string, each 
 func (p *interruptingPlace) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	if strings.HasSuffix(p.interruptAt, name) {
 		if p.wasOpened {
-			sleep.For(ctx, time.Second) // the appends so far are stored
+			async.Sleep(ctx, time.Second) // the appends so far are stored
 			p.cancel()
 		}
 		p.wasOpened = true

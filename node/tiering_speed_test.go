@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -38,7 +38,7 @@ func hasRecords(name string) bool {
 func delayRequest(ctx context.Context, name string, delay, count *atomic.Int64) error {
 	if hasRecords(name) {
 		count.Add(1)
-		sleep.For(ctx, time.Duration(delay.Load()))
+		async.Sleep(ctx, time.Duration(delay.Load()))
 	}
 	return ctx.Err()
 }

@@ -9,7 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
@@ -125,7 +125,7 @@ func (s *State) checkRegistrationMode(subject string, r Request) error {
 	case isImporting && r.ID <= 0:
 		advice := ImportModeAdvice
 		if s.settings(modeKey, subject) != nil {
-			advice = "to end the import, run " + quote.Command("mrctl schema mode READWRITE --subject %s", subject)
+			advice = "to end the import, run " + usertext.Command("mrctl schema mode READWRITE --subject %s", subject)
 		}
 		return Errorf(NotPermitted, "subject %q is in IMPORT mode, so a schema needs an ID; %s", subject, advice)
 	case !isImporting && r.ID > 0:

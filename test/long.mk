@@ -8,7 +8,7 @@
 # other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /share /transaction /acl) \
-	$(addprefix ./test/,compat/examples e2e/protocol kafka/diff layers) ./internal/ports \
+	$(addprefix ./test/,compat/examples e2e/protocol kafka/diff layers) ./internal/portable \
 	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,grpc harness)
 # test-mutations runs the long tests of test/sim/planted.
 NOT_IN_REST := ./node/... ./router/... ./cmd/... ./test/sim/planted

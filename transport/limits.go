@@ -3,7 +3,7 @@ package transport
 import (
 	"time"
 
-	"github.com/multiraftd/multiraftd/proto/lineage"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 )
 
 // commitIndexUpdateDelay is the longest time that SendDelayed holds back a message that only

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
@@ -178,7 +178,7 @@ func (p *peer) awaitDirectLink(ctx context.Context, relayed *route) error {
 // awaitDirectConnections returns errLinkRestored once connects succeeds reliably, or nil when ctx ends.
 func (t *Transport) awaitDirectConnections(ctx context.Context, connects func() bool) error {
 	for successes := 0; successes < directChecksMin; {
-		sleep.For(ctx, t.cfg.PingInterval)
+		async.Sleep(ctx, t.cfg.PingInterval)
 		if ctx.Err() != nil {
 			return nil
 		}

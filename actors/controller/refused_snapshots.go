@@ -7,8 +7,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -91,7 +91,7 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 	}
 
 	command := "mrctl partition move %s %s --to " + strings.Join(nodes, ",") + suffix
-	return action + quote.Command(command, g.Topic.GetName(), g.Partition)
+	return action + usertext.Command(command, g.Topic.GetName(), g.Partition)
 }
 
 // describeMember returns the name of a Raft group for a finding, and the node of one of its replicas.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -108,7 +108,7 @@ func (l *leaderPlanner) spaceShortageAdvice(g metadata.Group, from, to raftcore.
 
 	if !g.Coordinates() && metadata.CleanupPolicyOf(g.Topic.GetConfig()).Delete {
 		advice += ". To delete the topic's oldest records instead: " +
-			quote.Command("mrctl topic alter %s --retention-bytes SIZE", g.Topic.GetName())
+			usertext.Command("mrctl topic alter %s --retention-bytes SIZE", g.Topic.GetName())
 	}
 
 	_, member := l.clusterMetadata.Node(from)

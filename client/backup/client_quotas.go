@@ -3,7 +3,7 @@ package backup
 import (
 	"context"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -26,13 +26,13 @@ func clientQuotasFromProto(quotas []*multiraftv1.ClientQuota) (all []ClientQuota
 func (r *restoreRun) addMissingClientQuotas(
 	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse,
 ) error {
-	exists := map[quotaspec.Entity]bool{}
+	exists := map[accessspec.Entity]bool{}
 	for _, q := range existing.GetClientQuotas() {
-		exists[quotaspec.NewEntity(q.User, q.ClientId)] = true
+		exists[accessspec.NewEntity(q.User, q.ClientId)] = true
 	}
 
 	for _, q := range a.ClientQuotas {
-		if exists[quotaspec.NewEntity(q.User, q.ClientID)] {
+		if exists[accessspec.NewEntity(q.User, q.ClientID)] {
 			continue
 		}
 

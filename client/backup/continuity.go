@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/recoveryid"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -80,7 +80,7 @@ func (c *partitionCopyJob) checkRecoveryHistory(ctx context.Context, part *Parti
 	// If the Raft group was created after a recovery that followed the backup, the original partition was lost.
 	// Count the known recoveries, because part.Recovery also counts those that were undone.
 	recoveriesBeforeBackup, _ := slices.BinarySearch(c.backupRun.knownRecoveries, part.Recovery+1)
-	if recoveryid.MaxRecoveriesBefore(group) > uint64(recoveriesBeforeBackup) {
+	if lineage.MaxRecoveriesBefore(group) > uint64(recoveriesBeforeBackup) {
 		return lost
 	}
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/recoveryid"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -297,14 +297,14 @@ func TestBackupRefusesLostPartition(t *testing.T) {
 	for _, logStart := range []int64{0, 1} {
 		for _, losses := range [][]*multiraftv1.LostRange{nil, {{Recovery: recoveryLater, SureOffset: 1}}} {
 			r.must(check(0, logStart, losses))
-			wantError(t, check(recoveryid.IDsToSkip, logStart, losses), client.ErrLogRewound)
+			wantError(t, check(lineage.IDsSkippedByRecovery, logStart, losses), client.ErrLogRewound)
 		}
 	}
 
 	// A partition that was created between an earlier recovery and the backup is intact.
 	recovery = recoveryAtBackup
-	r.must(check(recoveryid.IDsToSkip, 0, nil))
-	wantError(t, check(2*recoveryid.IDsToSkip, 0, nil), client.ErrLogRewound)
+	r.must(check(lineage.IDsSkippedByRecovery, 0, nil))
+	wantError(t, check(2*lineage.IDsSkippedByRecovery, 0, nil), client.ErrLogRewound)
 
 	r.reportLossAndEdit(func(resp any) {
 		if list, ok := resp.(*multiraftv1.ListTopicsResponse); ok {

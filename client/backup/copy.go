@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -49,7 +49,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 	}
 
 	b.progress.startPhase("copying", 0, len(todo))
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
+	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		c := &todo[i]
 		err := c.copyNewRecords(ctx)
 		// Skip a topic that was deleted during the backup, unless the caller requested it by name.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -56,7 +56,7 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 	}
 
 	partitions := make([]QueuePartition, t.GetPartitions())
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(partitions), func(ctx context.Context, i int) error {
+	err := async.Try(ctx, concurrentPartitionsMax, len(partitions), func(ctx context.Context, i int) error {
 		ctx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 

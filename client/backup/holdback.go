@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // Holdback describes the data that a backup lacks because transactions were open.
@@ -45,7 +45,8 @@ func (h *Holdback) Warnings() []string {
 
 	var partitions []string
 	for _, p := range h.Partitions {
-		text := fmt.Sprintf("%s/%d offsets %d to %d", quote.Printable(p.Topic), p.Partition, p.End, p.HighWatermark-1)
+		text := fmt.Sprintf("%s/%d offsets %d to %d", usertext.Printable(p.Topic), p.Partition, p.End,
+			p.HighWatermark-1)
 		if len(p.TransactionalIDs) > 0 {
 			text += " (transactional ID " + formatNames(p.TransactionalIDs) + ")"
 		}
@@ -70,7 +71,7 @@ func (h *Holdback) Warnings() []string {
 func formatNames(names []string) string {
 	printable := make([]string, len(names))
 	for i, name := range names {
-		printable[i] = quote.Printable(name)
+		printable[i] = usertext.Printable(name)
 	}
 
 	return formatTruncatedList(printable)

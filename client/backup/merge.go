@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // minSegmentsToMerge is how many small segment files a partition must have before they are merged.
@@ -60,7 +60,7 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	b.progress.startPhase("merging small segments", 0, len(todo))
 	errs := make([]error, len(todo))
 	joined := make([][]Segment, len(todo))
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
+	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer b.progress.markPartitionDone()
 		joined[i], errs[i] = b.mergeNewestSegments(ctx, todo[i].topic, todo[i].part)
 		if errors.Is(errs[i], ErrDamaged) {

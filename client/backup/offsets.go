@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -104,7 +104,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 
 	b.committedOffsets.offsetsByPartition = map[topicPartition][]Position{}
 	var mu sync.Mutex
-	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) error {
+	err = async.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) error {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 
@@ -121,7 +121,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 		defer mu.Unlock()
 		b.committedOffsets.add(group)
 		warnIfResponseNearLimit(b, group.GetPositions(),
-			"the committed offsets of consumer group "+quote.Printable(group.GetGroup()),
+			"the committed offsets of consumer group "+usertext.Printable(group.GetGroup()),
 			"commit less metadata, split the group, or use --no-consumers")
 		return nil
 	})
@@ -173,7 +173,7 @@ func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []
 
 func describeMovedOffset(group string, t *Topic, partition uint32, from, to int64) string {
 	return fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)",
-		quote.Printable(group), t.Name, partition, from, to)
+		usertext.Printable(group), t.Name, partition, from, to)
 }
 
 func (b *backupRun) warnAboutClampedOffsets() {

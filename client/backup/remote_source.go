@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/remoteformat"
 )
 
@@ -170,7 +170,7 @@ func (s *remoteSource) buildManifest(ctx context.Context, names []string, progre
 	}
 
 	progress.startPhase("listing", 0, len(all))
-	err = parallel.Try(ctx, concurrentIndexReadsMax, len(all), func(ctx context.Context, i int) error {
+	err = async.Try(ctx, concurrentIndexReadsMax, len(all), func(ctx context.Context, i int) error {
 		defer progress.markPartitionDone()
 		return all[i].load(ctx)
 	})

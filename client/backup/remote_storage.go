@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -59,7 +59,7 @@ func (r *restoreRun) countUploadsAsProgress(ctx context.Context, topic string) (
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for sleep.For(ctx, r.options.Timeout/watchdogChecksPerTimeout) {
+		for async.Sleep(ctx, r.options.Timeout/watchdogChecksPerTimeout) {
 			// An error is no progress, which the watchdog reports.
 			if d, err := r.client.Describe(ctx, topic, true); err == nil &&
 				slices.ContainsFunc(d.GetPartitions(), isUploading) {

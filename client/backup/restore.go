@@ -14,8 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/clusterversion"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // RestoreOptions configures [Restore].
@@ -385,7 +385,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	case errors.Is(err, client.TopicExists):
 		return 0, fmt.Errorf(
 			"restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME",
-			err, quote.Word(t.Name))
+			err, usertext.Word(t.Name))
 	case errors.Is(err, client.NotEnoughNodes):
 		return 0, fmt.Errorf("restore: %w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:

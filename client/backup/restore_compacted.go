@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
@@ -64,7 +64,7 @@ func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 // The topics were created with compaction off, so that no record disappears before the restore has
 // checked it.
 func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) error {
-	return parallel.Try(ctx, concurrentPartitionsMax, len(restored), func(ctx context.Context, i int) error {
+	return async.Try(ctx, concurrentPartitionsMax, len(restored), func(ctx context.Context, i int) error {
 		if !r.willEnableCompaction(restored[i].Topic) {
 			return nil
 		}
@@ -88,7 +88,7 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 // producer's record can land in a gap without shifting any restored record, so the acknowledged
 // offsets do not reveal it.
 func (r *restoreRun) checkOffsetGapsAreEmpty(ctx context.Context, topic *Restored) error {
-	return parallel.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+	return async.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
 		func(ctx context.Context, i int) error {
 			part := &topic.Topic.Partitions[i]
 			src := r.newPartitionReader(topic.Topic, part)

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -54,7 +54,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	}
 
 	left := make([]string, len(groups))
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
+	err := async.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		left[i], err = s.commitGroupOffsets(ctx, groups[i])
 		r.progress.progressEventCount.Add(1)
 		return err

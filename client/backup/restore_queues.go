@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -69,7 +69,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 
 	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
 		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
-			quote.Command("mrctl queue resume %s", q.Name)))
+			usertext.Command("mrctl queue resume %s", q.Name)))
 	}
 	if err := s.createQueueIfMissing(ctx, q); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	for _, step := range []func(context.Context, *multiraftv1.RestoreQueuePartitionRequest) error{
 		s.applyOrResume, s.compareDeliveryState,
 	} {
-		err := parallel.Try(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
+		err := async.Try(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
 			ctx, cancel := withTimeout(ctx, s.options.Timeout)
 			defer cancel()
 			defer s.progress.progressEventCount.Add(1)

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -76,7 +76,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		defer fail(nil)
 
 		tracker.cancelRestore = fail
-		return parallel.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+		return async.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
 			func(ctx context.Context, i int) error {
 				return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 			})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -56,7 +56,7 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 func (b *backupRun) noteUnstablePartitions(ctx context.Context, topics []*multiraftv1.TopicSummary) error {
 	b.progress.startPhase("reading end offsets", 0, 0)
 	partitions := make([][]*multiraftv1.PartitionInfo, len(topics))
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(topics), func(ctx context.Context, i int) (err error) {
+	err := async.Try(ctx, concurrentPartitionsMax, len(topics), func(ctx context.Context, i int) (err error) {
 		partitions[i], err = b.describePartitions(ctx, topics[i])
 		return err
 	})

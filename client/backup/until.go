@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -244,7 +244,7 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 	u.progress.startPhase("finding the offset to restore each partition up to", 0, len(todo))
 	positions := make([][]Position, len(todo))
 	var uncut []topicAndPartition
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
+	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.markPartitionDone()
 		p := todo[i].part
 		end, err := u.findOffsetAtRestoreTime(ctx, todo[i].topic, p)

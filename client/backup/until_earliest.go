@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // checkBackupCoversTime checks that the backup reaches back to the time being restored (cutoff).
@@ -160,7 +160,7 @@ func (a *openedBackup) earliestRestorableTime(
 	partitions := len(readers)
 	readers = append(readers, horizonReaders...)
 	times := make([]time.Time, len(readers))
-	err = parallel.Try(ctx, concurrentPartitionsMax, len(readers), func(ctx context.Context, i int) (err error) {
+	err = async.Try(ctx, concurrentPartitionsMax, len(readers), func(ctx context.Context, i int) (err error) {
 		times[i], err = firstRecordTime(ctx, readers[i])
 		return errors.Join(err, readers[i].close())
 	})

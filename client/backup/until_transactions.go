@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // addLateRecords extends partitions, whose records were all stored before the restore time, with
@@ -38,7 +38,7 @@ func (u *pointInTimeResolver) addLateRecords(ctx context.Context, partitions []t
 func (u *pointInTimeResolver) filterPartitions(
 	ctx context.Context, all []topicAndPartition, keep func(context.Context, *Topic, *Partition) (bool, error),
 ) (kept []topicAndPartition, err error) {
-	err = parallel.Try(ctx, concurrentPartitionsMax, len(all), func(ctx context.Context, i int) error {
+	err = async.Try(ctx, concurrentPartitionsMax, len(all), func(ctx context.Context, i int) error {
 		ok, err := keep(ctx, all[i].topic, all[i].part)
 		if ok && err == nil {
 			u.mu.Lock()

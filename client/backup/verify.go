@@ -7,7 +7,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -126,7 +126,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 
 	a.progress.startPhase("checking", total, len(todo))
 	var mu sync.Mutex
-	err := parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
+	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		src := todo[i]
 		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()

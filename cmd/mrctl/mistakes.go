@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/namecheck"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // warnAboutMistakenArgs prints a warning for each argument that looks right but is probably not
@@ -24,7 +24,7 @@ func warnAboutMistakenArgs(stderr io.Writer, args []string) {
 			continue
 		}
 
-		if mistake := namecheck.Mistake(arg); mistake != "" {
+		if mistake := usertext.NameMistake(arg); mistake != "" {
 			fmt.Fprintf(stderr, "mrctl: warning: argument %d %s\n", i+1, mistake)
 		}
 	}

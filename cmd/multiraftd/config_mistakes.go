@@ -5,8 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/namecheck"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // likelyMistakes describes each setting whose value is probably not the one that was meant, such as
@@ -50,15 +49,15 @@ func (e mergedSettings) individualValues(s settingDefinition) (values []string) 
 	return []string{e.Text(s.name)}
 }
 
-// describeMistake extends namecheck.Mistake with the mistakes that are typical of environment files.
+// describeMistake extends usertext.NameMistake with the mistakes that are typical of environment files.
 func describeMistake(value string) string {
-	mistake := namecheck.Mistake(value)
+	mistake := usertext.NameMistake(value)
 	switch {
 	case mistake != "":
 		return mistake
 	case value != strings.TrimSpace(value):
 		return "starts or ends with white space"
-	case value != quote.Printable(value):
+	case value != usertext.Printable(value):
 		return "contains an unprintable character"
 	case len(value) > 1 && strings.ContainsAny(value[:1], `"'`) && value[0] == value[len(value)-1]:
 		return "includes the quotation marks around it"

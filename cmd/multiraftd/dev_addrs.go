@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/multiraftd/multiraftd/internal/ports"
+	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -193,7 +193,7 @@ func (p *devPorts) assign(firstListen, firstAdvertised string, index int) (liste
 		port += index
 	} else {
 		var release func() error
-		if port, release, p.err = ports.Reserve(0); p.err != nil {
+		if port, release, p.err = portable.ReservePort(0); p.err != nil {
 			return firstListen, firstAdvertised
 		}
 		p.releases = append(p.releases, release)

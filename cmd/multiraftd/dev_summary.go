@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -114,7 +114,7 @@ func (s devSummary) printExamples(w io.Writer) {
 // mrctlCommand returns how to run mrctl, given how the user has run this program.
 func mrctlCommand() string {
 	dir, _ := filepath.Split(os.Args[0])
-	return quote.Word(dir + "mrctl")
+	return usertext.Word(dir + "mrctl")
 }
 
 // isOpenToOtherHosts reports whether other hosts can use the node without a login.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -126,7 +126,7 @@ func probe(ctx context.Context, url string) error {
 		return fmt.Errorf("GET %s: %w", url, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s: %s", url, resp.Status, quote.Printable(strings.TrimSpace(string(reason))))
+		return fmt.Errorf("GET %s: %s: %s", url, resp.Status, usertext.Printable(strings.TrimSpace(string(reason))))
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
@@ -190,7 +190,7 @@ func (m *installedNode) restartWithSystemd(ctx context.Context) error {
 			fmt.Fprintf(m.out, "Waiting for the node. If it needs other settings, press Ctrl-C, edit %s, "+
 				"and run: systemctl restart %s\n", m.configFile, systemdUnitName)
 		}
-		fmt.Fprintln(m.out, "Status:", quote.Printable(status))
+		fmt.Fprintln(m.out, "Status:", usertext.Printable(status))
 		printed = status
 	}
 }
@@ -201,7 +201,7 @@ func (m *installedNode) restart(ctx context.Context) error {
 		return m.restartWithSystemd(ctx)
 	}
 	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, "+
-		"then start it with:\n\n    multiraftd start --config %s\n\n", quote.Word(m.configFile))
+		"then start it with:\n\n    multiraftd start --config %s\n\n", usertext.Word(m.configFile))
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -54,7 +54,7 @@ func joinCommand() *cobra.Command {
 }
 
 func readJoinFile(r io.Reader) (join joinFile, err error) {
-	decoder := json.NewDecoder(textfile.NewReader(io.LimitReader(r, joinFileBytesMax)))
+	decoder := json.NewDecoder(usertext.NewReader(io.LimitReader(r, joinFileBytesMax)))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&join); err != nil || join.Host == "" || join.ClusterAddr == "" {
 		return join, usageErrorf("standard input is not a join file created by multiraftd open. " +

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -217,7 +217,8 @@ func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr 
 func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 	if len(newHosts) == 0 {
 		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. "+
-			"To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
+			"To add the machine NAME to the cluster, run: %s\n", host,
+			usertext.Command("multiraftd open %s NAME", host))
 		return err
 	}
 
@@ -235,9 +236,9 @@ func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 // joinCommandLine returns a shell command that runs "multiraftd join" on newHost over ssh. The
 // private key travels on stdin, so it never appears on a command line.
 func (m *installedNode) joinCommandLine(newHost string) string {
-	file := quote.Word(m.pathInConfigDir("join", newHost))
+	file := usertext.Word(m.pathInConfigDir("join", newHost))
 	if os.Getenv("SUDO_USER") != "" {
-		return quote.Command("sudo cat %s", file) + " | " + quote.Command("ssh %s sudo multiraftd join", newHost)
+		return usertext.Command("sudo cat %s", file) + " | " + usertext.Command("ssh %s sudo multiraftd join", newHost)
 	}
-	return quote.Command("ssh %s multiraftd join", newHost) + " < " + quote.Word(file)
+	return usertext.Command("ssh %s multiraftd join", newHost) + " < " + usertext.Word(file)
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
@@ -28,7 +28,7 @@ func (o *recoverOptions) checkNotInterrupted(report *recovery.Report) error {
 	}
 
 	reason := fmt.Sprintf("recovery %s was interrupted on this node. To finish it, run: %s",
-		number, quote.Command("multiraftd recover --data-dir %s --apply", o.dataDir))
+		number, usertext.Command("multiraftd recover --data-dir %s --apply", o.dataDir))
 	return &interruptedError{&node.DataError{Reason: reason}, recoveryJSON{
 		Cluster: report.ClusterID, Node: report.Node, Applied: true, Recovery: number, SafetyCopy: string(dir),
 	}}

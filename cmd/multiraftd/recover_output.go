@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -124,7 +124,8 @@ func (r *disasterRecovery) printRecoveryPlan() {
 		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrRecoveryNotNeeded.Error()))
 	default:
 		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n",
-			r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
+			r.formatApplyCommand(usertext.Word(r.dataDir), r.localRecoveryReport.Node,
+				r.recoveryPlan.DeclaredLostNodes))
 	}
 }
 
@@ -211,7 +212,7 @@ func (r *disasterRecovery) printConsumerOffsetResets() {
 			kind = "offset in an open transaction"
 		}
 		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n",
-			quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
+			usertext.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
 	}
 
 	if len(r.recoveryPlan.ConsumerOffsetResets) > 0 {
@@ -236,11 +237,11 @@ func (r *disasterRecovery) printHelpForMissingReports() {
 
 	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files "+
 		"that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
-		quote.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node),
+		usertext.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node),
 		strings.Join(append(r.peerReportFilesFor(r.localRecoveryReport.Node), files...), ","))
 	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, "+
 		"never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
-		r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node,
+		r.formatApplyCommand(usertext.Word(r.dataDir), r.localRecoveryReport.Node,
 			append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(
 				r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)))
 }
@@ -353,7 +354,7 @@ func (r *disasterRecovery) peerReportFilesFor(runOnNode raftcore.NodeID) (files 
 		}
 
 		// One file can hold the reports of several nodes.
-		if word := quote.Word(file); !slices.Contains(files, word) {
+		if word := usertext.Word(file); !slices.Contains(files, word) {
 			files = append(files, word)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -182,7 +182,7 @@ func (o *recoverOptions) readRecoveryReports(file string) ([]*recovery.Report, e
 // decodeRecoveryReports decodes one or more concatenated reports. It accepts a byte order mark and
 // UTF-16, which PowerShell writes when it redirects output to a file.
 func decodeRecoveryReports(in io.Reader, file string) (reports []*recovery.Report, err error) {
-	decoder := json.NewDecoder(textfile.NewReader(in))
+	decoder := json.NewDecoder(usertext.NewReader(in))
 	for {
 		report := new(recovery.Report)
 		err := decoder.Decode(report)

@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 )
 
@@ -42,7 +42,7 @@ func (r *disasterRecovery) printAbortedTransaction(t recovery.AbortedTransaction
 
 	for _, o := range t.DiscardedOffsets {
 		fmt.Fprintf(r.out, "  consumer group %s: pending offset %d in topic %s partition %d is discarded\n",
-			quote.Printable(o.ConsumerGroup), o.Offset, o.TopicName, o.PartitionIndex)
+			usertext.Printable(o.ConsumerGroup), o.Offset, o.TopicName, o.PartitionIndex)
 	}
 	fmt.Fprintln(r.out)
 }

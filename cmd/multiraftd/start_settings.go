@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // startSettings holds the settings of one "multiraftd start" that differ from the defaults. The
@@ -104,10 +104,10 @@ func decodeStartSettings(text string) *startSettings {
 // environment variables that the command needs. If the configuration file is not on this machine,
 // the command sets the file's settings with flags.
 func (s *startSettings) restartCommand(dataDir string) (command string, envVars []string) {
-	words := []string{"multiraftd", "start", "--data-dir", quote.Word(dataDir)}
+	words := []string{"multiraftd", "start", "--data-dir", usertext.Word(dataDir)}
 	omitted := []string{"data-dir", "config"}
 	if info, err := os.Stat(s.Values["config"]); err == nil && info.Mode().IsRegular() {
-		words = append(words, "--config", quote.Word(s.Values["config"]))
+		words = append(words, "--config", usertext.Word(s.Values["config"]))
 		omitted = append(omitted, s.SettingsFromConfigFile...)
 	}
 	return s.buildCommandLine(words, omitted, nil)
@@ -138,7 +138,7 @@ var placeholderBySetting = map[string]string{
 func (s *startSettings) replacementNodeCommand(joinAddr string) (command string, envVars []string) {
 	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"},
 		[]string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, placeholderBySetting)
-	return command + " --join " + quote.Word(joinAddr), envVars
+	return command + " --join " + usertext.Word(joinAddr), envVars
 }
 
 // buildCommandLine returns a shell command and the environment variables that it needs. The command
@@ -172,9 +172,9 @@ func (s *startSettings) buildCommandLine(
 		case def.isBool && text == "true":
 			words = append(words, "--"+def.name)
 		case def.isBool:
-			words = append(words, "--"+def.name+"="+quote.Word(text))
+			words = append(words, "--"+def.name+"="+usertext.Word(text))
 		default:
-			words = append(words, "--"+def.name, quote.Word(text))
+			words = append(words, "--"+def.name, usertext.Word(text))
 		}
 	}
 

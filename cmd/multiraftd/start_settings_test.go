@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node/datadir"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
@@ -165,8 +165,8 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 
 	newDir := t.TempDir()
 	http3 := addr()
-	line := strings.NewReplacer("NEW_DIR", quote.Word(newDir), "CERT_FILE", quote.Word(cert), "KEY_FILE",
-		quote.Word(key), "--http-addr HOST:PORT", "--http-addr "+http3).Replace(lines[1])
+	line := strings.NewReplacer("NEW_DIR", usertext.Word(newDir), "CERT_FILE", usertext.Word(cert), "KEY_FILE",
+		usertext.Word(key), "--http-addr HOST:PORT", "--http-addr "+http3).Replace(lines[1])
 	for range 3 { // replace the placeholders for the client, peer and Kafka addresses
 		line = strings.Replace(line, "HOST:PORT", addr(), 1)
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -32,7 +32,7 @@ func addAccessRemedy(err error, dataDir string) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w. Run the node as the owner of its data directory. If it has ever run as root, "+
-			"restore the files' owner: chown -R USER: %s", err, quote.Word(dataDir))
+			"restore the files' owner: chown -R USER: %s", err, usertext.Word(dataDir))
 	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w. Under systemd, a data directory outside /var/lib/multiraftd must be listed in "+
 			"the unit's ReadWritePaths", err)

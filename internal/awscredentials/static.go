@@ -9,7 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // defaultProfile is the section of a credentials file that is used if Static.Profile is empty.
@@ -93,7 +93,7 @@ func (s Static) load() (Keys, error) {
 
 	b, err := os.ReadFile(s.File)
 	if err == nil {
-		b, err = textfile.Decode(b)
+		b, err = usertext.Decode(b)
 	}
 	if err != nil {
 		return Keys{}, fmt.Errorf("%w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)

@@ -1,3 +1,3 @@
-// Package jobjson writes a queue's records as JSON lines, for mrctl and the HTTP API. The format is
-// that of package recordjson, with additional fields.
+// Package recordtext writes a queue's records as JSON lines, for mrctl and the HTTP API. The format is
+// that of package recordtext, with additional fields.
 package jobjson

@@ -8,7 +8,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const (
@@ -57,7 +57,7 @@ func (f *Filter) Match(ctx context.Context, r *Record) (bool, error) {
 		case isError && limited.Err() != nil:
 			return false, ErrTooSlow
 		case isError:
-			return false, errors.New(quote.Printable(fmt.Sprintf("%.*s", errorRunesMax, err)))
+			return false, errors.New(usertext.Printable(fmt.Sprintf("%.*s", errorRunesMax, err)))
 		case result != nil && result != false:
 			return true, nil
 		}

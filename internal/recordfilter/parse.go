@@ -9,7 +9,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // BytesMax limits the text of a filter.
@@ -22,7 +22,7 @@ type SyntaxError struct {
 }
 
 func (e *SyntaxError) Error() string {
-	return fmt.Sprintf("invalid filter at position %d: %s", e.Position, quote.Printable(e.Reason))
+	return fmt.Sprintf("invalid filter at position %d: %s", e.Position, usertext.Printable(e.Reason))
 }
 
 func errorAt(text string, byteOffset int, reason string) error {

@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // Platform describes where the nodes run. The zero value stands for processes that an operator or a
@@ -25,13 +25,13 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 	if p.InKubernetes {
 		advice := "raise nodes in the Helm values"
 		if rack != "" {
-			advice += ", with a free machine in zone " + quote.Word(rack)
+			advice += ", with a free machine in zone " + usertext.Word(rack)
 		}
 		return advice + " (docs/kubernetes.md#scaling-up)"
 	}
 
 	command := "multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
-		"--http-addr HOST:PORT --join " + quote.Word(joinAddr)
+		"--http-addr HOST:PORT --join " + usertext.Word(joinAddr)
 	if len(p.KafkaListeners) > 0 {
 		var addrs []string
 		for _, name := range p.KafkaListeners {
@@ -40,10 +40,10 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 		command += " --kafka-addr " + strings.Join(addrs, ",")
 	}
 	if rack != "" {
-		command += " --rack " + quote.Word(rack)
+		command += " --rack " + usertext.Word(rack)
 	}
 	if p.RemoteStorage != "" {
-		command += " --remote-storage " + quote.Word(p.RemoteStorage)
+		command += " --remote-storage " + usertext.Word(p.RemoteStorage)
 	}
 	if p.NeedsCredentials {
 		command += " (add the TLS, --admins and --user settings; see docs/scaling.md#adding-a-node)"
@@ -87,5 +87,5 @@ func podName(peerAddr string) string {
 	if err != nil || !hasDomain || net.ParseIP(host) != nil {
 		return "POD"
 	}
-	return quote.Word(name)
+	return usertext.Word(name)
 }

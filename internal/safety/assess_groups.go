@@ -3,7 +3,7 @@ package safety
 import (
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 func (a *assessment) assessGroups(o *Observation) {
@@ -17,7 +17,7 @@ func (a *assessment) assessGroups(o *Observation) {
 		if g.HasSourceMembers {
 			a.risks = append(a.risks, Risk{
 				Severity: Note,
-				What:     fmt.Sprintf("consumer group %s still has members at the source", quote.Word(g.Name)),
+				What:     fmt.Sprintf("consumer group %s still has members at the source", usertext.Word(g.Name)),
 				Why:      "they will not receive the records that are produced here",
 				Try:      "keep the copier running until you have moved the consumer group",
 			})
@@ -52,7 +52,7 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 	}
 
 	r := Risk{
-		What: fmt.Sprintf("consumer group %s has other offsets here than at the source", quote.Word(g.Name)),
+		What: fmt.Sprintf("consumer group %s has other offsets here than at the source", usertext.Word(g.Name)),
 		Why: fmt.Sprintf("in partition %d of topic %s, the group has %s here and %s at the source",
 			o.Partition, a.name, format(o.Local), format(o.Source)),
 	}

@@ -3,7 +3,7 @@ package safety
 import (
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // Remedy is advice for an operator. A command in it stands in backquotes, with %s for the name of
@@ -60,7 +60,7 @@ func (r Remedy) For(name string) string {
 	var text strings.Builder
 	for i, part := range strings.Split(string(r), "`") {
 		if i%2 == 1 {
-			part = quote.Command(part, name)
+			part = usertext.Command(part, name)
 		}
 		text.WriteString(part)
 	}

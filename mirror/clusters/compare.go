@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -205,7 +205,7 @@ func (c *Pair) Compare(ctx context.Context, p Comparison) (result ComparisonResu
 			result.AwaitsTransaction = r.AwaitsTransactionAt(result.End)
 			return result, nil
 		}
-		if cursor.FetchOffset() == offset && !sleep.For(ctx, source.IdleFetchWait) {
+		if cursor.FetchOffset() == offset && !async.Sleep(ctx, source.IdleFetchWait) {
 			return result, fmt.Errorf("the source returns no records at offset %d: %w", offset, ctx.Err())
 		}
 	}

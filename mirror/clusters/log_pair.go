@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -151,7 +151,7 @@ func (l *LogPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[c
 			if cursor.FetchOffset() != offset {
 				progressAt = time.Now()
 			} else if err == nil && (time.Since(progressAt) > bounded.RequestTimeout ||
-				!sleep.For(ctx, source.IdleFetchWait)) {
+				!async.Sleep(ctx, source.IdleFetchWait)) {
 				err = fmt.Errorf("the source returns no records at offset %d: %w", offset,
 					cmp.Or(ctx.Err(), errSourceTransaction))
 			}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -51,7 +50,7 @@ func SettingsToCopy(
 	described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (map[string]string, error) {
 	var changes []*metav1.TopicSetting
-	var rules schemarules.Rules
+	var rules topicsetting.SchemaRules
 	for _, c := range described {
 		s, ok := settings.FindByName(c.Name)
 		if ok && s.Support == settings.TakesEffect && c.Value != nil &&
@@ -94,8 +93,8 @@ func (s TopicSettings) ChangeFrom(current []*multiraftv1.TopicSetting, isCompact
 		}
 	}
 
-	maps.DeleteFunc(change.Values, func(name, _ string) bool { return schemarules.IsSetting(name) })
-	maps.Copy(change.Values, schemaSettingChanges(schemarules.OfMap(s.Values), current))
+	maps.DeleteFunc(change.Values, func(name, _ string) bool { return topicsetting.IsSchemaSetting(name) })
+	maps.Copy(change.Values, schemaSettingChanges(topicsetting.SchemaRulesOfMap(s.Values), current))
 
 	change.Names = slices.Sorted(maps.Keys(change.Values))
 	if s.IsCompacting != isCompacting {

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"strconv"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -13,11 +12,11 @@ import (
 // names, of which only one is set, or omit it while it has the default.
 
 // schemaSettings spells out rules with Confluent's names.
-func schemaSettings(rules schemarules.Rules) map[string]string {
-	key, value := rules.Parts[schemarules.Key], rules.Parts[schemarules.Value]
-	mode := schemarules.RejectMode
+func schemaSettings(rules topicsetting.SchemaRules) map[string]string {
+	key, value := rules.Parts[topicsetting.RecordKey], rules.Parts[topicsetting.RecordValue]
+	mode := topicsetting.RejectMode
 	if rules.OnlyReports {
-		mode = schemarules.ReportMode
+		mode = topicsetting.ReportMode
 	}
 
 	return map[string]string{
@@ -31,8 +30,8 @@ func schemaSettings(rules schemarules.Rules) map[string]string {
 }
 
 // schemaSettingChanges returns the values that give a topic with the current settings the wanted rules.
-func schemaSettingChanges(wanted schemarules.Rules, current []*multiraftv1.TopicSetting) map[string]string {
-	changes, effective := schemaSettings(wanted), schemaSettings(schemarules.Of(current))
+func schemaSettingChanges(wanted topicsetting.SchemaRules, current []*multiraftv1.TopicSetting) map[string]string {
+	changes, effective := schemaSettings(wanted), schemaSettings(topicsetting.SchemaRulesOf(current))
 	maps.DeleteFunc(changes, func(name, value string) bool { return effective[name] == value })
 
 	// The two names of a setting must not contradict each other.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -176,7 +176,7 @@ func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topi
 			c.pending = nil
 			return latest
 		}
-		if !sleep.For(ctx, checkpointPollInterval) {
+		if !async.Sleep(ctx, checkpointPollInterval) {
 			return nil
 		}
 	}

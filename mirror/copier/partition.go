@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
@@ -61,7 +61,7 @@ func (p *partitionCopier) run(ctx context.Context) {
 			pause = min(pause, retryPauseMin+p.tracker.setResult(err)/2)
 		}
 
-		if !sleep.For(ctx, pause) {
+		if !async.Sleep(ctx, pause) {
 			return
 		}
 	}

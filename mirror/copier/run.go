@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -128,7 +128,7 @@ func (c *copier) runRounds(ctx context.Context) error {
 		c.last.failure = c.last.failure.after(err)
 		c.last.finishedAt = time.Now()
 		c.reporter.publish(c.last)
-		if !sleep.For(ctx, RoundInterval-time.Since(start)) {
+		if !async.Sleep(ctx, RoundInterval-time.Since(start)) {
 			return nil
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -48,7 +48,7 @@ func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits clu
 
 			if err := v.verify(ctx, t, limits); err != nil && ctx.Err() == nil {
 				v.logger.Warn("cannot compare the keys with the source", "topic", t.GetName(), "err", err)
-				sleep.For(ctx, SettingsInterval)
+				async.Sleep(ctx, SettingsInterval)
 			}
 		})
 	}
@@ -138,7 +138,7 @@ func (v *keyVerifier) awaitCopy(ctx context.Context, of clusters.Comparison) (*c
 	first, err := v.OpenLogPair(ctx, of)
 	l := first
 	for err == nil && l.End < first.SourceEnd {
-		sleep.For(ctx, time.Second)
+		async.Sleep(ctx, time.Second)
 		l, err = v.OpenLogPair(ctx, of)
 	}
 	return l, err

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 )
 
@@ -126,7 +126,7 @@ func (s *Cluster) FetchStored(ctx context.Context, position FetchPosition, bytes
 			return r
 		}
 
-		if !sleep.For(ctx, max(throttle, fetchInterval)) {
+		if !async.Sleep(ctx, max(throttle, fetchInterval)) {
 			return FetchResult{Err: position.fetchError(fmt.Errorf("%w: %w", errThrottled, ctx.Err()))}
 		}
 	}

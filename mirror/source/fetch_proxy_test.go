@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/memnet"
@@ -79,7 +79,7 @@ func (p *fetchProxy) serve(client, node net.Conn) {
 		if response == nil {
 			return
 		}
-		if _, err := client.Write(response); err != nil || !sleep.For(p.ctx, muteFor) {
+		if _, err := client.Write(response); err != nil || !async.Sleep(p.ctx, muteFor) {
 			return
 		}
 	}

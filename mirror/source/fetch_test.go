@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
@@ -131,7 +131,7 @@ func (p *fetchProxy) readRemotely(f *proxiedFetch) *kmsg.FetchResponse {
 	resp := f.forward()
 	for i, partition := range partitionsWithRecords(resp) {
 		if i == 0 {
-			sleep.For(p.ctx, min(wait, readTime))
+			async.Sleep(p.ctx, min(wait, readTime))
 		}
 		if i > 0 || wait < readTime {
 			partition.RecordBatches = nil

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -46,7 +46,7 @@ func (b *brokerFetcher) run() {
 		if bytes < PartitionFetchBytesMax/2 {
 			pause = max(pause, fetchInterval-time.Since(start))
 		}
-		sleep.For(b.ctx, pause)
+		async.Sleep(b.ctx, pause)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const (
@@ -195,7 +195,7 @@ func readToken(path string) (string, error) {
 		return "", err
 	}
 
-	data, err = textfile.DecodeStrict(data)
+	data, err = usertext.DecodeStrict(data)
 	if err != nil {
 		return "", err
 	}

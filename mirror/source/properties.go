@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const blanks = " \t\f"
@@ -27,7 +27,7 @@ var (
 // parseProperties reads the format of java.util.Properties. The magiconair/properties module is no
 // substitute: it ends a continued line at CR LF and does not join escaped surrogate pairs.
 func parseProperties(data []byte) (settings, error) {
-	data, err := textfile.DecodeStrict(data)
+	data, err := usertext.DecodeStrict(data)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 
-	"github.com/multiraftd/multiraftd/proto/lineage"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )

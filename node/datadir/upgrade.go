@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -38,7 +38,7 @@ func RaiseFormat(kv store.KV, self store.Node, log *slog.Logger) (store.Node, er
 	for _, r := range meta.Access().Rules().List() {
 		if _, ok := acl.DistinguishedNameOf(r.Principal); ok && metadata.ReasonACLNeverMatches(r) == "" {
 			log.Warn("an ACL for a distinguished name begins to apply with this upgrade: "+
-				"if you do not want it, run mrctl acl remove", "acl", quote.Printable(r.String()))
+				"if you do not want it, run mrctl acl remove", "acl", usertext.Printable(r.String()))
 		}
 	}
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/ports"
+	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -83,7 +83,7 @@ func Start(t testing.TB, cfg Config) *Cluster {
 
 func (c *Cluster) reserveAddr() string {
 	c.t.Helper()
-	port, release, err := ports.Reserve(0)
+	port, release, err := portable.ReservePort(0)
 	if err != nil {
 		c.t.Fatalf("nodetest: %v", err)
 	}

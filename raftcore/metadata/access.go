@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -32,7 +32,7 @@ type Access struct {
 	users    []*metav1.User // sorted by name
 	rules    *acl.Rules
 	// clientQuotas is shared between revisions, so it must be copied before a change.
-	clientQuotas map[quotaspec.Entity]*metav1.ClientQuota
+	clientQuotas map[accessspec.Entity]*metav1.ClientQuota
 }
 
 var emptyAccessControlState = &Access{settings: &metav1.Access{NextId: 1}, rules: new(acl.Rules)}

@@ -5,46 +5,46 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // NewClientQuota returns the stored form of an entity's limits.
-func NewClientQuota(e quotaspec.Entity, l quotaspec.Limits) *metav1.ClientQuota {
+func NewClientQuota(e accessspec.Entity, l accessspec.Limits) *metav1.ClientQuota {
 	user, clientID := e.Names()
 	return &metav1.ClientQuota{
 		User:                   user,
 		ClientId:               clientID,
-		ProducerByteRate:       l[quotaspec.ProducerByteRate],
-		ConsumerByteRate:       l[quotaspec.ConsumerByteRate],
-		RequestPercentage:      l[quotaspec.RequestPercentage],
-		ControllerMutationRate: l[quotaspec.ControllerMutationRate],
+		ProducerByteRate:       l[accessspec.ProducerByteRate],
+		ConsumerByteRate:       l[accessspec.ConsumerByteRate],
+		RequestPercentage:      l[accessspec.RequestPercentage],
+		ControllerMutationRate: l[accessspec.ControllerMutationRate],
 	}
 }
 
 // EntityOfQuota returns the entity to which q applies.
-func EntityOfQuota(q *metav1.ClientQuota) quotaspec.Entity {
-	return quotaspec.NewEntity(q.User, q.ClientId)
+func EntityOfQuota(q *metav1.ClientQuota) accessspec.Entity {
+	return accessspec.NewEntity(q.User, q.ClientId)
 }
 
 // LimitsOfQuota returns the limits of q, which may be nil.
-func LimitsOfQuota(q *metav1.ClientQuota) quotaspec.Limits {
-	return quotaspec.Limits{
-		quotaspec.ProducerByteRate:       q.GetProducerByteRate(),
-		quotaspec.ConsumerByteRate:       q.GetConsumerByteRate(),
-		quotaspec.RequestPercentage:      q.GetRequestPercentage(),
-		quotaspec.ControllerMutationRate: q.GetControllerMutationRate(),
+func LimitsOfQuota(q *metav1.ClientQuota) accessspec.Limits {
+	return accessspec.Limits{
+		accessspec.ProducerByteRate:       q.GetProducerByteRate(),
+		accessspec.ConsumerByteRate:       q.GetConsumerByteRate(),
+		accessspec.RequestPercentage:      q.GetRequestPercentage(),
+		accessspec.ControllerMutationRate: q.GetControllerMutationRate(),
 	}
 }
 
 // ClientQuota returns the stored quota of an entity, or nil. It lacks the byte rates of a user.
-func (a *Access) ClientQuota(e quotaspec.Entity) *metav1.ClientQuota { return a.clientQuotas[e] }
+func (a *Access) ClientQuota(e accessspec.Entity) *metav1.ClientQuota { return a.clientQuotas[e] }
 
 // ClientQuotas returns all stored quotas, sorted by entity. They lack the byte rates of users.
 func (a *Access) ClientQuotas() (all []*metav1.ClientQuota) {
-	for _, e := range slices.SortedFunc(maps.Keys(a.clientQuotas), quotaspec.Compare) {
+	for _, e := range slices.SortedFunc(maps.Keys(a.clientQuotas), accessspec.CompareEntities) {
 		all = append(all, a.clientQuotas[e])
 	}
 	return all
@@ -54,9 +54,9 @@ func (a *Access) ClientQuotas() (all []*metav1.ClientQuota) {
 // entity does. spellings are the user names that stand for the client's certificate. At each level of
 // precedence, their quota comes before the user's.
 func (a *Access) EffectiveQuota(
-	user, clientID string, k quotaspec.Key, spellings ...string,
-) (limit float64, from quotaspec.Entity) {
-	for _, e := range quotaspec.Candidates(user, clientID) {
+	user, clientID string, k accessspec.Key, spellings ...string,
+) (limit float64, from accessspec.Entity) {
+	for _, e := range accessspec.Candidates(user, clientID) {
 		for _, spelling := range spellings {
 			from = e
 			from.User = spelling
@@ -69,18 +69,18 @@ func (a *Access) EffectiveQuota(
 			return limit, e
 		}
 	}
-	return 0, quotaspec.Entity{}
+	return 0, accessspec.Entity{}
 }
 
 // QuotaLimit returns the limit k of exactly the entity e, or 0 if it is not set.
-func (a *Access) QuotaLimit(e quotaspec.Entity, k quotaspec.Key) float64 {
+func (a *Access) QuotaLimit(e accessspec.Entity, k accessspec.Key) float64 {
 	if e.IsInUserRecord(k) {
 		return a.userByteRate(e.User, k)
 	}
 	return LimitsOfQuota(a.clientQuotas[e])[k]
 }
 
-func (a *Access) userByteRate(name string, k quotaspec.Key) float64 {
+func (a *Access) userByteRate(name string, k accessspec.Key) float64 {
 	q := a.settings.GetQuota()
 	if name != "" {
 		u, _ := a.User(name)
@@ -88,17 +88,17 @@ func (a *Access) userByteRate(name string, k quotaspec.Key) float64 {
 	}
 
 	rate, usesDefault := q.GetAppendBytes(), q.GetAppendsAsAll()
-	if k == quotaspec.ConsumerByteRate {
+	if k == accessspec.ConsumerByteRate {
 		rate, usesDefault = q.GetReadBytes(), q.GetReadsAsAll()
 	}
 	if name == "" || q == nil {
 		return float64(rate)
 	}
-	return quotaspec.UserByteRate(rate, usesDefault)
+	return accessspec.UserByteRate(rate, usesDefault)
 }
 
 // ValidateQuotaEntity returns an error unless a cluster at version v can store a quota for e.
-func ValidateQuotaEntity(e quotaspec.Entity, v raftcore.Version) error {
+func ValidateQuotaEntity(e accessspec.Entity, v raftcore.Version) error {
 	if err := e.Validate(); err != nil {
 		return invalidFieldErrorf("quota", "%v", err)
 	}
@@ -115,7 +115,7 @@ func validateClientQuota(q *metav1.ClientQuota, v raftcore.Version) error {
 	}
 
 	e, limits := EntityOfQuota(q), LimitsOfQuota(q)
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		if limits[k] == 0 {
 			continue
 		}
@@ -135,7 +135,7 @@ func (a *Access) validateClientQuotas(changes []*metav1.ClientQuota, v raftcore.
 		if err := validateClientQuota(q, v); err != nil {
 			return err
 		}
-		if a.clientQuotas[EntityOfQuota(q)] == nil && LimitsOfQuota(q) != (quotaspec.Limits{}) {
+		if a.clientQuotas[EntityOfQuota(q)] == nil && LimitsOfQuota(q) != (accessspec.Limits{}) {
 			count++
 		}
 	}
@@ -151,7 +151,7 @@ func (m *accessCommandHandler) putClientQuotas(a *Access, changes []*metav1.Clie
 		return
 	}
 
-	next := make(map[quotaspec.Entity]*metav1.ClientQuota, len(a.clientQuotas)+1)
+	next := make(map[accessspec.Entity]*metav1.ClientQuota, len(a.clientQuotas)+1)
 	maps.Copy(next, a.clientQuotas)
 	a.clientQuotas = next
 
@@ -161,7 +161,7 @@ func (m *accessCommandHandler) putClientQuotas(a *Access, changes []*metav1.Clie
 			b.Delete(m.storeKeyForIDs(clientQuotaKeySpace, old.GetQuotaId()))
 			delete(next, e)
 		}
-		if LimitsOfQuota(q) != (quotaspec.Limits{}) {
+		if LimitsOfQuota(q) != (accessspec.Limits{}) {
 			q.QuotaId = a.allocateUserOrACLID()
 			next[e] = q
 			putProtoMessage(b, m.storeKeyForIDs(clientQuotaKeySpace, q.GetQuotaId()), q)
@@ -183,7 +183,7 @@ func (m *stateLoader) loadClientQuota(ids []uint64, value []byte) error {
 	}
 
 	if a.clientQuotas == nil {
-		a.clientQuotas = map[quotaspec.Entity]*metav1.ClientQuota{}
+		a.clientQuotas = map[accessspec.Entity]*metav1.ClientQuota{}
 	}
 	a.clientQuotas[e] = q
 	return nil

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -122,7 +122,8 @@ func (e *NodeInUseError) Error() string {
 	if e.DeletedTopic != "" {
 		what += fmt.Sprintf(
 			"; the node is needed to undelete topic %s. To remove the node, first delete that "+
-				"topic permanently: %s", e.DeletedTopic, quote.Command("mrctl topic delete %s --now", e.DeletedTopic))
+				"topic permanently: %s", e.DeletedTopic,
+			usertext.Command("mrctl topic delete %s --now", e.DeletedTopic))
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/recoveryid"
+	"github.com/multiraftd/multiraftd/internal/lineage"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -89,7 +89,7 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 // collide with an old one on a surviving disk, or a partition could mistake a new producer for an
 // old one.
 const (
-	idsToSkipOnRecovery = recoveryid.IDsToSkip
+	idsToSkipOnRecovery = lineage.IDsSkippedByRecovery
 	// replicaIDsToSkipOnRecovery is how many replica IDs a partition skips after a disaster
 	// recovery. The partition skips them when its replicas next change.
 	replicaIDsToSkipOnRecovery = 1000

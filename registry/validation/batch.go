@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
@@ -12,12 +12,13 @@ import (
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
-var headerNames = [...]string{schemarules.Key: decoding.KeyHeader, schemarules.Value: decoding.ValueHeader}
+var headerNames = [...]string{topicsetting.RecordKey: decoding.KeyHeader,
+	topicsetting.RecordValue: decoding.ValueHeader}
 
 // Check is the validation of one batch against one state of the registry.
 type Check struct {
 	Topic string
-	Rules schemarules.Rules
+	Rules topicsetting.SchemaRules
 	State *registry.State
 	// Parse returns a stored schema. It is called for a record name or a payload. An error with the
 	// code registry.InvalidSchema makes the record invalid, and any other error ends the check.
@@ -41,26 +42,27 @@ type lookup struct {
 // fault is the reason why a key or value is invalid. Its text is built only if it is shown, because
 // every record of a large batch can have one.
 type fault struct {
-	cause   schemarules.Cause
+	cause   topicsetting.Cause
 	ref     decoding.SchemaRef
 	subject string // empty if it depends on a record name that is not known
 	err     error
 }
 
 // Run checks an uncompressed batch that has passed recordbatch.Validate.
-func (c *Check) Run(batch []byte) (result schemarules.Result, err error) {
+func (c *Check) Run(batch []byte) (result topicsetting.ValidationResult, err error) {
 	visitErr := recordbatch.Visit(batch, func(record recordbatch.RecordView) bool {
-		for part, data := range [...][]byte{schemarules.Key: record.Key, schemarules.Value: record.Value} {
+		for part, data := range [...][]byte{topicsetting.RecordKey: record.Key,
+			topicsetting.RecordValue: record.Value} {
 			if data == nil || !c.Rules.Parts[part].IsValidated {
 				continue
 			}
 
 			var found *fault
-			found, err = c.checkPart(schemarules.Part(part), data, record.LastHeader(headerNames[part]))
+			found, err = c.checkPart(topicsetting.Part(part), data, record.LastHeader(headerNames[part]))
 			if found != nil {
 				result.Counts[found.cause]++
 				if result.HasRoom() {
-					result.Violations = append(result.Violations, c.describe(record.Index, schemarules.Part(part),
+					result.Violations = append(result.Violations, c.describe(record.Index, topicsetting.Part(part),
 						found))
 				}
 			}
@@ -73,10 +75,10 @@ func (c *Check) Run(batch []byte) (result schemarules.Result, err error) {
 	return result, errors.Join(err, visitErr)
 }
 
-func (c *Check) checkPart(part schemarules.Part, data, header []byte) (*fault, error) {
+func (c *Check) checkPart(part topicsetting.Part, data, header []byte) (*fault, error) {
 	framed, ok := decoding.Split(data, header)
 	if !ok {
-		return &fault{cause: schemarules.NoSchemaID}, nil
+		return &fault{cause: topicsetting.NoSchemaID}, nil
 	}
 
 	found, err := c.findVersion(part, framed)
@@ -91,22 +93,22 @@ func (c *Check) checkPart(part schemarules.Part, data, header []byte) (*fault, e
 
 	misfit, err := c.CheckPayload(passed.parsed, framed.Payload)
 	if misfit != nil {
-		return &fault{schemarules.InvalidPayload, framed.Schema, passed.version.Subject, misfit}, nil
+		return &fault{topicsetting.InvalidPayload, framed.Schema, passed.version.Subject, misfit}, nil
 	}
 	return nil, err
 }
 
 // findVersion sets c.passed[part] to the version of the part's subject that has the record's schema.
-func (c *Check) findVersion(part schemarules.Part, framed decoding.Framed) (*fault, error) {
+func (c *Check) findVersion(part topicsetting.Part, framed decoding.Framed) (*fault, error) {
 	ref, strategy := framed.Schema, c.Rules.Parts[part].Strategy
 	names := []string{""}
-	if strategy != schemarules.TopicName {
+	if strategy != topicsetting.TopicName {
 		named := &c.named[part]
 		if named.ref != ref {
 			*named = lookup{ref: ref, version: c.anyVersion(ref)}
 		}
 		if named.version == nil {
-			return &fault{cause: schemarules.UnknownSchema, ref: ref}, nil
+			return &fault{cause: topicsetting.UnknownSchema, ref: ref}, nil
 		}
 		if found, err := c.parse(named); found != nil || err != nil {
 			return found, err
@@ -114,7 +116,7 @@ func (c *Check) findVersion(part schemarules.Part, framed decoding.Framed) (*fau
 
 		var err error
 		if names, err = named.parsed.RecordNames(framed.Payload); err != nil {
-			return &fault{cause: schemarules.WrongSubject, ref: ref, err: err}, nil
+			return &fault{cause: topicsetting.WrongSubject, ref: ref, err: err}, nil
 		}
 	}
 
@@ -129,9 +131,9 @@ func (c *Check) findVersion(part schemarules.Part, framed decoding.Framed) (*fau
 		}
 	}
 
-	found := &fault{cause: schemarules.WrongSubject, ref: ref, subject: strategy.Subject(c.Topic, part, names[0])}
+	found := &fault{cause: topicsetting.WrongSubject, ref: ref, subject: strategy.Subject(c.Topic, part, names[0])}
 	if c.anyVersion(ref) == nil {
-		found.cause = schemarules.UnknownSchema
+		found.cause = topicsetting.UnknownSchema
 	}
 	return found, nil
 }
@@ -151,29 +153,29 @@ func (c *Check) parse(l *lookup) (_ *fault, err error) {
 		l.parsed, err = c.Parse(l.version)
 	}
 	if registry.CodeOf(err) == registry.InvalidSchema {
-		return &fault{cause: schemarules.InvalidPayload, ref: l.ref, err: err}, nil
+		return &fault{cause: topicsetting.InvalidPayload, ref: l.ref, err: err}, nil
 	}
 	return nil, err
 }
 
-func (c *Check) describe(index int32, part schemarules.Part, f *fault) schemarules.Violation {
+func (c *Check) describe(index int32, part topicsetting.Part, f *fault) topicsetting.Violation {
 	strategy := c.Rules.Parts[part].Strategy
 	required := fmt.Sprintf("a %s with a schema that is registered under %s", part, strategy)
-	if f.subject == "" && strategy == schemarules.TopicName {
+	if f.subject == "" && strategy == topicsetting.TopicName {
 		f.subject = strategy.Subject(c.Topic, part, "")
 	}
 	if f.subject != "" {
 		required = fmt.Sprintf("a %s of subject %s", part, bounded.Printable(f.subject))
 	}
 
-	v := schemarules.Violation{RecordIndex: index, Part: part, Cause: f.cause}
+	v := topicsetting.Violation{RecordIndex: index, Part: part, Cause: f.cause}
 	switch f.cause {
-	case schemarules.NoSchemaID:
+	case topicsetting.NoSchemaID:
 		v.Summary = fmt.Sprintf("has no schema ID, but topic %s requires %s", c.Topic, required)
-	case schemarules.UnknownSchema:
+	case topicsetting.UnknownSchema:
 		v.Summary = fmt.Sprintf("has %v, which this cluster's registry does not have; topic %s requires %s",
 			f.ref, c.Topic, required)
-	case schemarules.WrongSubject:
+	case topicsetting.WrongSubject:
 		v.Summary = fmt.Sprintf("has %v, but topic %s requires %s", f.ref, c.Topic, required)
 	default:
 		v.Summary = fmt.Sprintf("has a %s that does not fit %v", part, f.ref)

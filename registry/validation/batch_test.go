@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
@@ -62,15 +62,17 @@ func batchOf(t testing.TB, records ...recordbatch.Record) []byte {
 	return batch
 }
 
-func (s *sample) run(t testing.TB, batch []byte, strategy schemarules.Strategy, checksPayload bool) schemarules.Result {
+func (s *sample) run(
+	t testing.TB, batch []byte, strategy topicsetting.Strategy, checksPayload bool,
+) topicsetting.ValidationResult {
 	c := Check{
-		Topic: "t", State: s.state, Rules: schemarules.Rules{ChecksPayload: checksPayload},
+		Topic: "t", State: s.state, Rules: topicsetting.SchemaRules{ChecksPayload: checksPayload},
 		Parse: func(*registry.Version) (schema.Checkable, error) { return s.parsed.(schema.Checkable), nil },
 		CheckPayload: func(s schema.Checkable, payload []byte) (misfit, err error) {
 			return s.Check(payload, time.Minute), nil
 		},
 	}
-	c.Rules.Parts[schemarules.Value] = schemarules.PartRules{IsValidated: true, Strategy: strategy}
+	c.Rules.Parts[topicsetting.RecordValue] = topicsetting.PartRules{IsValidated: true, Strategy: strategy}
 
 	result, err := c.Run(batch)
 	if err != nil {
@@ -88,8 +90,8 @@ func TestCheckCountsEveryInvalidRecord(t *testing.T) {
 		{Value: s.value}, {Value: []byte("text")}, {Value: unknown}, {Value: s.value[:100]}, {},
 	}, 50)
 
-	got := s.run(t, batchOf(t, records...), schemarules.TopicName, true)
-	if got.Counts != [...]uint64{50, 50, 0, 50} || len(got.Violations) != schemarules.ViolationsMax {
+	got := s.run(t, batchOf(t, records...), topicsetting.TopicName, true)
+	if got.Counts != [...]uint64{50, 50, 0, 50} || len(got.Violations) != topicsetting.ViolationsMax {
 		t.Errorf("Run() = the counts %v and %d violations, want 50 of three causes", got.Counts, len(got.Violations))
 	}
 
@@ -111,11 +113,11 @@ func FuzzCheck(f *testing.F) {
 		record := recordbatch.Record{Value: append([]byte{}, value...),
 			Headers: []recordbatch.Header{{Key: decoding.ValueHeader, Value: header}}}
 		for _, s := range samples {
-			if got := s.run(t, batchOf(t, record), schemarules.RecordName, false); len(got.Violations) == 0 {
+			if got := s.run(t, batchOf(t, record), topicsetting.RecordName, false); len(got.Violations) == 0 {
 				t.Fatalf("value %q passes, although no subject has a record name", value)
 			}
 
-			if len(s.run(t, batchOf(t, record), schemarules.TopicName, true).Violations) == 0 {
+			if len(s.run(t, batchOf(t, record), topicsetting.TopicName, true).Violations) == 0 {
 				if _, err := s.parsed.Decode(decoding.ValueOf("t", record.Value, record.Headers).Payload); err != nil {
 					t.Fatalf("value %q passes, but Decode() = %v", value, err)
 				}
@@ -130,7 +132,7 @@ func BenchmarkCheck(b *testing.B) {
 		batch := batchOf(b, slices.Repeat([]recordbatch.Record{{Value: s.value}}, count)...)
 		b.Run(fmt.Sprintf("%s/records=%d", name, count), func(b *testing.B) {
 			for b.Loop() {
-				if got := s.run(b, batch, schemarules.TopicName, checksPayload); len(got.Violations) > 0 {
+				if got := s.run(b, batch, topicsetting.TopicName, checksPayload); len(got.Violations) > 0 {
 					b.Fatalf("Run() = %v, want no violation", got.Violations[0])
 				}
 			}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -48,8 +48,8 @@ type Caller struct {
 // ClientText converts text from a client to valid UTF-8 of a bounded size. A shortened client ID is
 // longer than any that can have a quota of its own.
 func ClientText(s string) string {
-	if len(s) > quotaspec.ClientIDBytesMax {
-		s = s[:quotaspec.ClientIDBytesMax] + "..."
+	if len(s) > accessspec.ClientIDBytesMax {
+		s = s[:accessspec.ClientIDBytesMax] + "..."
 	}
 	return strings.ToValidUTF8(s, "\uFFFD")
 }

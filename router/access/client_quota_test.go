@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func (m *quotaFixture) setLimit(e quotaspec.Entity, use Use, limit float64) {
-	var limits quotaspec.Limits
+func (m *quotaFixture) setLimit(e accessspec.Entity, use Use, limit float64) {
+	var limits accessspec.Limits
 	limits[use] = limit
 	m.applyAccessChange(&metav1.ChangeAccess{ClientQuotas: []*metav1.ClientQuota{metadata.NewClientQuota(e, limits)}})
 }
@@ -41,7 +41,7 @@ func TestQuotaPrecedenceAndSharing(t *testing.T) {
 	for first, want := range levels {
 		m := newQuotaFixture(t)
 		for i, l := range levels[first:] {
-			m.setLimit(quotaspec.NewEntity(l.user, l.clientID), Mutations, float64(1+i))
+			m.setLimit(accessspec.NewEntity(l.user, l.clientID), Mutations, float64(1+i))
 		}
 
 		// Only the first level has a rate of 1, and saves up 11 partitions.
@@ -60,7 +60,7 @@ func TestQuotaPrecedenceAndSharing(t *testing.T) {
 
 func TestQuotaOfUserPrecedesClientID(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("exempt", 0, 0), userWithQuota("ada", 1000, 0))
-	m.setLimit(quotaspec.Entity{HasClientID: true}, Appends, 10)
+	m.setLimit(accessspec.Entity{HasClientID: true}, Appends, 10)
 
 	for user, want := range map[string]time.Duration{
 		"exempt": 0, "ada": 800 * time.Millisecond, "bob": 99_800 * time.Millisecond,
@@ -73,7 +73,7 @@ func TestQuotaOfUserPrecedesClientID(t *testing.T) {
 
 func TestRequestQuotaBoundsDelayAndDebt(t *testing.T) {
 	m := newQuotaFixture(t)
-	m.setLimit(quotaspec.Entity{HasUser: true}, RequestTime, 10)
+	m.setLimit(accessspec.Entity{HasUser: true}, RequestTime, 10)
 	ctx := contextAsUser(t, "ada")
 
 	if wait := m.Count(ctx, RequestTime, 250_000); wait != 500*time.Millisecond {
@@ -91,7 +91,7 @@ func TestRequestQuotaBoundsDelayAndDebt(t *testing.T) {
 
 func TestMutationQuotaSurvivesTinyRate(t *testing.T) {
 	m := newQuotaFixture(t)
-	m.setLimit(quotaspec.Entity{HasUser: true}, Mutations, 1e-300)
+	m.setLimit(accessspec.Entity{HasUser: true}, Mutations, 1e-300)
 	ctx := contextAsUser(t, "ada")
 
 	m.Count(ctx, Mutations, 1)
@@ -103,7 +103,7 @@ func TestMutationQuotaSurvivesTinyRate(t *testing.T) {
 
 func TestQuotaBoundsMetersOfRandomClientIDs(t *testing.T) {
 	m := newQuotaFixture(t)
-	m.setLimit(quotaspec.Entity{HasClientID: true}, Appends, 1)
+	m.setLimit(accessspec.Entity{HasClientID: true}, Appends, 1)
 	for i := range 3 * clientMetersMax {
 		m.Count(contextAsClient(t, "", fmt.Sprint(i)), Appends, 1000)
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -52,7 +52,7 @@ func (d *DeniedError) Error() string {
 	if len(d.Resource.Name) > deniedNameBytesMax {
 		shown.Resource.Name = fmt.Sprintf("%.80s...", d.Resource.Name)
 	}
-	return quote.Printable(shown.message() + d.groups.Hint())
+	return usertext.Printable(shown.message() + d.groups.Hint())
 }
 
 // describeHints names the permission that a client usually needs next. Kafka clients describe a
@@ -87,7 +87,7 @@ func (d *DeniedError) message() string {
 	case d.Resource.Name == "":
 		return fmt.Sprintf(
 			"%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
-			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
+			d.Principal, d.Operation, d.Resource.Kind, usertext.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
 
 	// Suggest no mrctl command if the client-chosen name ends in "*". The command would treat the
@@ -97,7 +97,7 @@ func (d *DeniedError) message() string {
 	}
 
 	line := fmt.Sprintf("mrctl acl allow %s %s %s",
-		quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
+		usertext.Word(d.Principal), d.Operation, usertext.Word(d.Resource.String()))
 	if d.Resource.Name == acl.AnyName {
 		line += fmt.Sprintf(" (this applies to every %s)", d.Resource.Kind)
 	}

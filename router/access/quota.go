@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -30,16 +30,16 @@ type Use uint8
 
 // The resources that a quota can limit.
 const (
-	Appends     = Use(quotaspec.ProducerByteRate)       // in bytes
-	Reads       = Use(quotaspec.ConsumerByteRate)       // in bytes
-	RequestTime = Use(quotaspec.RequestPercentage)      // in microseconds
-	Mutations   = Use(quotaspec.ControllerMutationRate) // in created or deleted partitions
-	useCount    = Use(quotaspec.KeyCount)
+	Appends     = Use(accessspec.ProducerByteRate)       // in bytes
+	Reads       = Use(accessspec.ConsumerByteRate)       // in bytes
+	RequestTime = Use(accessspec.RequestPercentage)      // in microseconds
+	Mutations   = Use(accessspec.ControllerMutationRate) // in created or deleted partitions
+	useCount    = Use(accessspec.QuotaKeyCount)
 )
 
 func (u Use) String() string { return [useCount]string{"append", "read", "request", "mutation"}[u] }
 
-func (u Use) key() quotaspec.Key { return quotaspec.Key(u) }
+func (u Use) key() accessspec.Key { return accessspec.Key(u) }
 
 // ratePerSecond converts a limit to the unit in which u is charged.
 func (u Use) ratePerSecond(limit float64) float64 {
@@ -238,7 +238,7 @@ func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
 // are those with the same values for the parts of the entity that sets the limit.
 func meterOf(a *metadata.Access, user string, spellings []string, clientID string, use Use) (meterKey, float64) {
 	limit, e := a.EffectiveQuota(user, clientID, use.key(), spellings...)
-	if limit >= quotaspec.Unlimited {
+	if limit >= accessspec.Unlimited {
 		return meterKey{}, 0
 	}
 

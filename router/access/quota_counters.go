@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	"github.com/multiraftd/multiraftd/raftcore/measure"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -77,11 +77,11 @@ func (q *Quotas) Slowed() (all []Slowed) {
 
 // isStillLimited reports whether a meter's quota still exists.
 func isStillLimited(a *metadata.Access, key meterKey) bool {
-	limit, _ := quotaspec.Resolve(key.User, key.ClientID, func(e quotaspec.Entity) float64 {
+	limit, _ := accessspec.Resolve(key.User, key.ClientID, func(e accessspec.Entity) float64 {
 		if e.HasUser != key.HasUser || e.HasClientID != key.HasClientID {
 			return 0
 		}
 		return a.QuotaLimit(e, key.use.key())
 	})
-	return limit > 0 && limit < quotaspec.Unlimited
+	return limit > 0 && limit < accessspec.Unlimited
 }

@@ -3,7 +3,7 @@ package access
 import (
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 
 // meterKey identifies a meter. Its entity has the clients' actual names, also for a default quota.
 type meterKey struct {
-	quotaspec.Entity
+	accessspec.Entity
 	use Use
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -54,7 +54,7 @@ func (p *AppendPipeline) beforeWait() {
 
 // checkSchemas applies a topic's schema validation to an uncompressed batch.
 func (s *Appender) checkSchemas(
-	ctx context.Context, it *multiraftv1.AppendItem, batch []byte, rules schemarules.Rules, source appendSource,
+	ctx context.Context, it *multiraftv1.AppendItem, batch []byte, rules topicsetting.SchemaRules, source appendSource,
 ) error {
 	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId())
 
@@ -83,7 +83,7 @@ func (s *Appender) checkSchemas(
 		return nil
 	case len(result.Violations) > 0 && !rules.OnlyReports:
 		return invalidRecordsError(result.Violations)
-	case errors.Is(err, schemarules.ErrTooSlow):
+	case errors.Is(err, topicsetting.ErrValidationTooSlow):
 		return reason.Errorf(reason.BatchTooLarge, "%v; send smaller batches, or simplify the schema", err)
 	case err != nil:
 		return reason.Errorf(reason.Overloaded, "cannot validate the records for topic %s yet: %v", t.GetName(), err)
@@ -91,12 +91,12 @@ func (s *Appender) checkSchemas(
 	return nil
 }
 
-func invalidRecordsError(violations []schemarules.Violation) error {
+func invalidRecordsError(violations []topicsetting.Violation) error {
 	first := violations[0]
 	invalid := reason.Errorf(reason.InvalidBatch, "%v", first)
 	invalid.Metadata = map[string]string{
-		schemarules.CauseKey: first.Cause.String(),
-		schemarules.PartKey:  first.Part.String(),
+		topicsetting.CauseKey: first.Cause.String(),
+		topicsetting.PartKey:  first.Part.String(),
 	}
 	for _, v := range violations {
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, v.RecordIndex)

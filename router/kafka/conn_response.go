@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -55,7 +55,7 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 	c.stuckClientObserver.ObserveResponse(resp)
 	resp.SetVersion(p.version)
 	if p.closeAfterResponse {
-		defer sleep.For(ctx, failedLoginDelay)
+		defer async.Sleep(ctx, failedLoginDelay)
 	}
 	if p.headerlessSASL {
 		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -116,7 +116,7 @@ func lookUpOffsets(
 	}
 
 	deadline := time.Now().Add(broker.RemoteWaitMax)
-	parallel.ForEach(concurrentRemoteSearchesMax, len(remoteSearches), func(i int) { remoteSearches[i](deadline) })
+	async.ForEach(concurrentRemoteSearchesMax, len(remoteSearches), func(i int) { remoteSearches[i](deadline) })
 	return resp
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -68,7 +68,7 @@ func (c *conn) throttleForProduceQuota(wait time.Duration) time.Time {
 func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.produceThrottledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
-		sleep.For(ctx, min(left, access.ThrottleWaitMax))
+		async.Sleep(ctx, min(left, access.ThrottleWaitMax))
 		left = min(time.Until(c.produceThrottledUntil),
 			c.listener.broker.Quotas().Owed(c.authSession.callerCtx, access.Appends))
 	}
@@ -102,7 +102,7 @@ func (c *conn) awaitQuotas(ctx context.Context) error {
 		}
 
 		c.markIdle()
-		sleep.For(ctx, left)
+		async.Sleep(ctx, left)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

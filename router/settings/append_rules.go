@@ -3,7 +3,6 @@ package settings
 import (
 	"math"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -23,7 +22,7 @@ type AppendRules struct {
 	CompressionLevel int // Kafka's compression level for Codec; 0 selects the default
 
 	RequiresKeys bool // records must have keys, because the topic is compacted
-	Schemas      schemarules.Rules
+	Schemas      topicsetting.SchemaRules
 
 	// LogAppendTime reports whether the leader replaces the timestamps of records.
 	LogAppendTime bool

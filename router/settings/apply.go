@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -167,7 +166,7 @@ func (t TopicProperties) normalizeChanges(
 // supportsSettingName reports whether topic t can have a setting with the given name. A name that this
 // build does not know must already be in the topic config, where a newer build may have stored it.
 func (t TopicProperties) supportsSettingName(name string) bool {
-	if _, isKnown := FindByName(name); isKnown || IsLeadersPreference(name) || schemarules.IsSetting(name) {
+	if _, isKnown := FindByName(name); isKnown || IsLeadersPreference(name) || topicsetting.IsSchemaSetting(name) {
 		return true
 	}
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -87,13 +86,13 @@ func (d ClusterDefaults) integerOr(name string, builtIn int64) int64 {
 
 // PartitionCount returns the partition count of a new topic.
 func (d ClusterDefaults) PartitionCount() uint32 {
-	return uint32(d.integerOr(NumPartitions, topicdefaults.PartitionCount))
+	return uint32(d.integerOr(NumPartitions, topicsetting.DefaultPartitionCount))
 }
 
 // ReplicationFactor returns the replication factor of a new topic. Only the built-in default is
 // lowered to the number of nodes, because an operator's value is a durability requirement.
 func (d ClusterDefaults) ReplicationFactor(nodeCount int) uint32 {
-	return uint32(d.integerOr(DefaultReplicationFactor, int64(min(topicdefaults.ReplicationFactor, nodeCount))))
+	return uint32(d.integerOr(DefaultReplicationFactor, int64(min(topicsetting.DefaultReplicationFactor, nodeCount))))
 }
 
 // OffsetRetentionMinutes returns how long a consumer group without members keeps its offsets.

@@ -3,7 +3,6 @@ package settings
 import (
 	"errors"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -14,12 +13,12 @@ func schemaValidationSetting(name, description string) Setting {
 }
 
 func subjectStrategySetting(name, description string) Setting {
-	return Setting{name, "", String, TakesEffect, description, fixedDefault(schemarules.TopicName.String()),
+	return Setting{name, "", String, TakesEffect, description, fixedDefault(topicsetting.TopicName.String()),
 		checkSubjectStrategy}
 }
 
 func checkSubjectStrategy(_ TopicProperties, value string) error {
-	if _, ok := schemarules.ParseStrategy(value); !ok {
+	if _, ok := topicsetting.ParseStrategy(value); !ok {
 		return errors.New("the value must be TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy")
 	}
 	return nil
@@ -28,7 +27,7 @@ func checkSubjectStrategy(_ TopicProperties, value string) error {
 // checkSchemaValidation rejects settings that contradict each other.
 func checkSchemaValidation(c *metav1.TopicConfig) error {
 	for _, names := range topicsetting.SchemaValidationSynonyms {
-		var rules [2]schemarules.Rules
+		var rules [2]topicsetting.SchemaRules
 		var values [2]string
 		for i, name := range names {
 			values[i], _ = metadata.LookupSetting(c, name)
@@ -41,7 +40,7 @@ func checkSchemaValidation(c *metav1.TopicConfig) error {
 		}
 	}
 
-	rules := schemarules.Of(c.GetSettings())
+	rules := topicsetting.SchemaRulesOf(c.GetSettings())
 	if value, _ := metadata.LookupSetting(c, topicsetting.DeadLetterEnable); value == "true" && rules.IsEnabled() {
 		return newInvalidSettingError(topicsetting.DeadLetterEnable, "cannot be true on a topic that validates "+
 			"schemas, because a rejected dead letter could never be written")

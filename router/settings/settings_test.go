@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
@@ -58,7 +57,7 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 	// Kafka lacks only these.
 	names[topicsetting.LeadersPreference], names[topicsetting.RedpandaLeadersPreference] = true, true
 	for _, s := range KafkaTopicSettings {
-		if schemarules.IsSetting(s.Name) {
+		if topicsetting.IsSchemaSetting(s.Name) {
 			names[s.Name] = true
 		}
 		if !names[s.Name] {

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -287,7 +286,7 @@ var KafkaTopicSettings = []Setting{
 	{topicsetting.SchemaValidationMode, "", String, TakesEffect,
 		"With report, records that fail schema validation are stored and counted, and mrctl cluster health " +
 			"names their producers.",
-		fixedDefault(schemarules.RejectMode), checkOneOf(schemarules.RejectMode, schemarules.ReportMode)},
+		fixedDefault(topicsetting.RejectMode), checkOneOf(topicsetting.RejectMode, topicsetting.ReportMode)},
 	schemaValidationSetting(topicsetting.SchemaValidationPayload,
 		"The bytes of a validated key or value must also fit its schema."),
 	{
@@ -333,7 +332,7 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 		return set || hasClusterDefault
 	}
 
-	if schemarules.IsSetting(s.Name) {
+	if topicsetting.IsSchemaSetting(s.Name) {
 		_, set := metadata.LookupSetting(t.Config, s.Name)
 		return set
 	}

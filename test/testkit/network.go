@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/ports"
+	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/test/testkit/memnet"
 )
 
@@ -63,14 +63,14 @@ func (n Network) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 }
 
 // ReserveAddr returns a loopback address on the test's network. The address stays reserved until
-// the test ends, whether or not a server is listening on it. See package ports.
+// the test ends, whether or not a server is listening on it. See package portable.
 func ReserveAddr(t testing.TB) string {
 	t.Helper()
 	if memory := NetworkOf(t).memory; memory != nil {
 		return memory.ReserveAddr()
 	}
 
-	port, release, err := ports.Reserve(0)
+	port, release, err := portable.ReservePort(0)
 	Must(t, err)
 	t.Cleanup(func() { Must(t, release()) })
 	return fmt.Sprintf("127.0.0.1:%d", port)

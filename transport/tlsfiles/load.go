@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // loadedCerts holds the key pair and the TLS configurations built from one read of the files.
@@ -253,7 +253,7 @@ func readFile(name string) ([]byte, error) {
 	if len(b) > fileBytesMax {
 		return nil, fmt.Errorf("the file is larger than %d bytes; expected a PEM file", fileBytesMax)
 	}
-	return textfile.Decode(b)
+	return usertext.Decode(b)
 }
 
 // unwrapPathError strips the file name from err, because the caller's message already includes it.

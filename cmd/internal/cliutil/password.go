@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // passwordBytesMax limits the size of a password file, so that a large file named by mistake is not
@@ -40,7 +40,7 @@ func ReadPasswordFile(file string) (string, error) {
 }
 
 func parsePassword(file string, b []byte) (string, error) {
-	text, err := textfile.Decode(b)
+	text, err := usertext.Decode(b)
 	if err != nil || !utf8.Valid(text) {
 		return "", fmt.Errorf("password file %s is not UTF-8 text", file)
 	}

@@ -8,7 +8,7 @@ import (
 	"os"
 	"regexp"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // tokenBytesMax leaves room for the other headers of a gRPC call.
@@ -54,7 +54,7 @@ func readTokenFile(path string) (string, error) {
 		return "", err
 	}
 
-	text, err := io.ReadAll(io.LimitReader(textfile.NewReader(f), tokenBytesMax+1))
+	text, err := io.ReadAll(io.LimitReader(usertext.NewReader(f), tokenBytesMax+1))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return "", err
 	}

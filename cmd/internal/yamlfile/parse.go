@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // MappingKeysMax bounds the YAML library's check for duplicate keys, which takes quadratic time.
@@ -20,7 +20,7 @@ const MappingKeysMax = 256
 // Parse returns the root of the first document in a file, or nil if there is none. Empty documents
 // do not count. secondLine is the line at which a second document begins, or 0.
 func Parse(file []byte) (root *yaml.Node, secondLine int, err error) {
-	text, err := textfile.DecodeStrict(file)
+	text, err := usertext.DecodeStrict(file)
 	if err != nil {
 		return nil, 0, err
 	}

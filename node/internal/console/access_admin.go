@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/aclspec"
-	"github.com/multiraftd/multiraftd/internal/namecheck"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -40,7 +40,7 @@ func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *v
 	rows := make([]userRow, len(resp.GetUsers()))
 	for i, user := range resp.GetUsers() {
 		rows[i] = userRow{user, a.console.cfg.Authorizer.IsAdmin(access.Caller{User: user.GetName()})}
-		if mistake := namecheck.Mistake(user.GetName()); mistake != "" && user.GetName() == r.FormValue("added") {
+		if mistake := usertext.NameMistake(user.GetName()); mistake != "" && user.GetName() == r.FormValue("added") {
 			warnings = append(warnings, "the name of the new user "+mistake)
 		}
 	}
@@ -275,9 +275,9 @@ func findAddedACL(stored []aclRow, token string) (row aclRow, found bool) {
 func (a userAndACLPages) warningsAbout(v *visitor, rule *multiraftv1.AccessRule) []string {
 	// The ACL has been added, so a visitor who may not list users still gets the page.
 	users, err := a.console.accessClient.ListUsers(v.ctx, &multiraftv1.ListUsersRequest{})
-	warnings := []string{aclspec.ResourceWarning(rule), aclspec.AnonymousWarning(rule, users)}
+	warnings := []string{accessspec.ResourceWarning(rule), accessspec.AnonymousWarning(rule, users)}
 	if err == nil {
-		warnings = append(warnings, aclspec.UnknownUserNote(rule, users))
+		warnings = append(warnings, accessspec.UnknownUserNote(rule, users))
 	}
 	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
 }
@@ -328,7 +328,7 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 		return nil, usageError("cannot add the ACL: the permission must be allow or deny")
 	}
 
-	principal, err := aclspec.ParsePrincipal(field("principal"))
+	principal, err := accessspec.ParsePrincipal(field("principal"))
 	if err != nil {
 		return nil, usageError(err.Error())
 	}
@@ -349,8 +349,8 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 		pattern = r.FormValue("resource")
 	}
 
-	rule.Name, rule.Prefixed = aclspec.ParsePattern(pattern)
-	if err := aclspec.CheckLineEnding(rule); err != nil {
+	rule.Name, rule.Prefixed = accessspec.ParsePattern(pattern)
+	if err := accessspec.CheckLineEnding(rule); err != nil {
 		return nil, usageError(err.Error())
 	}
 

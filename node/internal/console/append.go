@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/multiraftd/multiraftd/internal/recordheader"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -89,7 +89,7 @@ func parseHeaders(text string) (headers []*multiraftv1.Header, err error) {
 			continue
 		}
 
-		name, value, ok := recordheader.Parse(line)
+		name, value, ok := recordtext.ParseHeader(line)
 		if !ok {
 			return nil, usageError(fmt.Sprintf(
 				"nothing was appended: line %d of the headers must be text of the form NAME: VALUE, not %.40q",

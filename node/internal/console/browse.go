@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/position"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -145,7 +145,7 @@ func (t topicReader) resolveCursor(
 		at.Kind = position.End
 	}
 
-	parallel.ForEach(concurrentPartitionReadsMax, len(partitions), func(i int) {
+	async.ForEach(concurrentPartitionReadsMax, len(partitions), func(i int) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		p := &partitions[i]

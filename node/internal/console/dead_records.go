@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -69,7 +69,7 @@ func (c *Console) serveDeadRecords(_ http.ResponseWriter, r *http.Request, v *vi
 		}
 	}
 
-	parallel.ForEach(concurrentPartitionReadsMax, len(page.List.Rows), func(i int) {
+	async.ForEach(concurrentPartitionReadsMax, len(page.List.Rows), func(i int) {
 		row := &page.List.Rows[i]
 		if v.canReadTopic(row.Topic) {
 			c.readDeadRecord(ctx, row, decoders[row.Topic])

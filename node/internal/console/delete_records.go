@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/position"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -124,7 +124,7 @@ func (a topicAdminPages) awaitLocalDeletions(ctx context.Context, t *metav1.Topi
 		local, ok := a.console.cfg.Services.GroupSummary(raftcore.GroupID(t.GetPartitions()[d.partition].GetGroupId()))
 		return ok && local.Start < d.before
 	}
-	for slices.ContainsFunc(deletions, isPending) && sleep.For(ctx, 5*time.Millisecond) {
+	for slices.ContainsFunc(deletions, isPending) && async.Sleep(ctx, 5*time.Millisecond) {
 	}
 }
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 func TestSplitCommandsKeepsQuotedArguments(t *testing.T) {
@@ -89,7 +89,7 @@ func TestFormatNumbersCompactly(t *testing.T) {
 
 func TestSplitCommandsKeepsQuotedNamesWhole(t *testing.T) {
 	for _, name := range []string{"a; b", "a. b", "it's; a, or b", "a\n. b", "'. '"} {
-		command := quote.Command("mrctl consumer delete %s", name)
+		command := usertext.Command("mrctl consumer delete %s", name)
 		if all := splitTextAndCommands("run " + command + ". Check the node's log"); all[1].Code != command {
 			t.Errorf("splitTextAndCommands() = %q, want the whole command %s as the second part", all, command)
 		}

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // concurrentPartitionReadsMax is the number of partitions that one page reads concurrently.
@@ -152,7 +152,7 @@ func compareRecords(a, b *displayRecord) int {
 // leader stored them: oldest first when reading forward, newest first when reading backward. It
 // stops early once the records reach pageBytesMax.
 func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page []displayRecord) {
-	parallel.ForEach(concurrentPartitionReadsMax, len(sources),
+	async.ForEach(concurrentPartitionReadsMax, len(sources),
 		func(i int) { sources[i].fillBuffer(ctx, (limit-1)/len(sources)+1) })
 	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {
 		var next *recordSource

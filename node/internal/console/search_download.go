@@ -16,7 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 )
@@ -170,7 +170,7 @@ func (d *matchDownload) addIfMatch(ctx context.Context, partition uint32, r *sto
 	if result != isMatch {
 		return nil
 	}
-	return recordjson.WriteDecoded(&d.unsent, partition, &r.Record, r.decodedKey.json, r.decodedValue.json)
+	return recordtext.WriteDecodedJSON(&d.unsent, partition, &r.Record, r.decodedKey.json, r.decodedValue.json)
 }
 
 // addWarnings reports the records that could not be tested, as the page of a search does.

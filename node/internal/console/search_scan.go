@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // A search reads a partition in chunks. A chunk ends at the first of these limits.
@@ -206,7 +206,7 @@ func (s *partitionScan) growWindow() { s.window = 2 * min(s.window, 1<<61) }
 // the partition that holds the others back. After the deadline it starts no more reads, except for
 // the first one of each partition, so every call makes progress.
 func mergeMatches(ctx context.Context, scans []*partitionScan, limit int, deadline time.Time) (page []displayRecord) {
-	parallel.ForEach(concurrentPartitionReadsMax, len(scans), func(i int) {
+	async.ForEach(concurrentPartitionReadsMax, len(scans), func(i int) {
 		scans[i].window = max(firstWindowOffsetsMin, firstWindowsOffsets/int64(len(scans)))
 		scans[i].advance(ctx, (limit-1)/len(scans)+1)
 	})

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -49,7 +49,7 @@ func requestedTopicTab(r *http.Request) string {
 
 // describeSchemaValidation returns what a topic validates, or "" if it validates nothing.
 func describeSchemaValidation(settings []*metav1.TopicSetting) string {
-	rules := schemarules.Of(settings)
+	rules := topicsetting.SchemaRulesOf(settings)
 	if !rules.IsEnabled() {
 		return ""
 	}
@@ -57,7 +57,7 @@ func describeSchemaValidation(settings []*metav1.TopicSetting) string {
 	var parts []string
 	for part, partRules := range rules.Parts {
 		if partRules.IsValidated {
-			parts = append(parts, schemarules.Part(part).String()+"s")
+			parts = append(parts, topicsetting.Part(part).String()+"s")
 		}
 	}
 

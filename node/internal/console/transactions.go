@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -43,7 +43,7 @@ func (t transactionRow) AbortCommand() string {
 	if t.GetState() != "Ongoing" {
 		return ""
 	}
-	return quote.Command("mrctl txn abort %s", t.GetTransactionalId())
+	return usertext.Command("mrctl txn abort %s", t.GetTransactionalId())
 }
 
 // unavailableMessage returns a message if err means that a coordinator has no reachable leader. The

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 
 const (
@@ -224,7 +224,7 @@ func (s *sseStream) appendEventID(text []byte) []byte {
 
 func appendRecordEvent(text []byte, partition uint32, r *recordbatch.Record) []byte {
 	b := bytes.NewBuffer(append(text, "data: "...))
-	_ = recordjson.Write(b, partition, r) // writing to a buffer cannot fail
+	_ = recordtext.WriteJSON(b, partition, r) // writing to a buffer cannot fail
 	return append(b.Bytes(), '\n')
 }
 

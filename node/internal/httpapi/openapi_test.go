@@ -13,9 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/jobjson"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -78,7 +77,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	var records bytes.Buffer
 	for _, b := range [][]byte{[]byte("text"), {0xff}} {
-		testkit.Must(t, recordjson.Write(&records, 0, &recordbatch.Record{
+		testkit.Must(t, recordtext.WriteJSON(&records, 0, &recordbatch.Record{
 			Key:     b,
 			Value:   b,
 			Headers: []recordbatch.Header{{Key: string(b), Value: b}},
@@ -97,7 +96,7 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	for name, value := range map[string]any{
 		"Topic":        topicSummary{},
 		"Receipt":      appendResponse{Warning: "w"},
-		"Job":          jobjson.Fields{Receipt: "r", LockMillis: 1},
+		"Job":          recordtext.JobFields{Receipt: "r", LockMillis: 1},
 		"Renewal":      renewResponse{},
 		"Record":       record,
 		"RecordHeader": header,

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/jobjson"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -121,13 +121,13 @@ func writeJob(w http.ResponseWriter, r *multiraftv1.QueueRecord, lockMillis uint
 		record.Headers = append(record.Headers, recordbatch.Header{Key: h.GetKey(), Value: h.GetValue()})
 	}
 
-	fields := jobjson.Fields{
+	fields := recordtext.JobFields{
 		Topic:      r.GetTopic(),
 		Attempt:    int(r.GetAttempt()),
 		Receipt:    r.GetReceipt(),
 		LockMillis: lockMillis,
 	}
-	return jobjson.Write(w, fields, r.GetPartition(), &record)
+	return recordtext.WriteJobJSON(w, fields, r.GetPartition(), &record)
 }
 
 // renewResponse is the JSON response to the renewal of a lock.

@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 
 // readParams holds the parsed parameters of a read request.
@@ -94,7 +94,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 		err := h.readPartition(r.Context(), params, p, false, func(int64) error { return nil },
 			func(rec *recordbatch.Record) error {
 				begun = true
-				if err := recordjson.Write(w, uint32(p), rec); err != nil {
+				if err := recordtext.WriteJSON(w, uint32(p), rec); err != nil {
 					return err
 				}
 

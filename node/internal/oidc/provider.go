@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/oauth2"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/router/access/tokens"
 )
 
@@ -77,7 +77,7 @@ func (p *Provider) ConsoleURL() string { return p.cfg.ConsoleURL }
 
 // RunDiscoveryLoop reads the provider's configuration periodically until ctx is done.
 func (p *Provider) RunDiscoveryLoop(ctx context.Context) {
-	for ok := true; ok; ok = sleep.For(ctx, discoveryInterval) {
+	for ok := true; ok; ok = async.Sleep(ctx, discoveryInterval) {
 		p.discover(ctx)
 	}
 }

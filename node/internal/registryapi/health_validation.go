@@ -5,9 +5,8 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
@@ -19,7 +18,7 @@ const validationNotesMax = 10
 func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.HealthReason) {
 	var state *snapshot
 	for _, t := range s.topic.Meta().Topics() {
-		name, rules := t.GetName(), schemarules.Of(t.GetConfig().GetSettings())
+		name, rules := t.GetName(), topicsetting.SchemaRulesOf(t.GetConfig().GetSettings())
 		if len(notes) >= validationNotesMax {
 			break
 		}
@@ -29,7 +28,8 @@ func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.Hea
 				Kind: healthkind.PayloadsUnchecked,
 				What: fmt.Sprintf("topic %s does not check payloads", name),
 				Why:  topicsetting.SchemaValidationPayload + " is true, but neither keys nor values are validated",
-				Try: "run " + quote.Command("mrctl topic alter %s --config "+topicsetting.ValueSchemaValidation+"=true",
+				Try: "run " + usertext.Command("mrctl topic alter %s --config "+
+					topicsetting.ValueSchemaValidation+"=true",
 					name),
 			})
 		}
@@ -50,7 +50,7 @@ func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.Hea
 					What: fmt.Sprintf("topic %s requires subject %s, which does not exist", name, subject),
 					Why:  "the topic validates schemas, so its records are invalid until a schema is registered",
 					Try: "start a producer that registers its schema, or run " +
-						quote.Command("mrctl schema register %s FILE", subject),
+						usertext.Command("mrctl schema register %s FILE", subject),
 				})
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -80,7 +79,7 @@ func findTopic[T interface{ GetName() string }](topics []T) (none T) {
 // can raise it but not lower it, because records are unreadable without their schemas.
 func replicationFactor(meta *metadata.State) uint32 {
 	nodeCount := len(meta.Nodes())
-	wanted := max(topicdefaults.ReplicationFactor, settings.DefaultsOf(meta).ReplicationFactor(nodeCount))
+	wanted := max(topicsetting.DefaultReplicationFactor, settings.DefaultsOf(meta).ReplicationFactor(nodeCount))
 	return min(wanted, uint32(nodeCount))
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
@@ -51,8 +51,9 @@ func newValidator(s *Service) *Validator {
 // waitMax for the registry. If it cannot tell whether a record is valid, it returns an error, together
 // with the records that are known to be invalid. It calls beforeWait before it blocks.
 func (v *Validator) Validate(
-	ctx context.Context, topic string, rules schemarules.Rules, batch []byte, waitMax time.Duration, beforeWait func(),
-) (schemarules.Result, error) {
+	ctx context.Context, topic string, rules topicsetting.SchemaRules, batch []byte, waitMax time.Duration,
+	beforeWait func(),
+) (topicsetting.ValidationResult, error) {
 	c := batchCheck{Validator: v, topic: topic, rules: rules, batch: batch, beforeWait: beforeWait}
 
 	// The IDs come first, so that a new schema does not make the payloads be checked twice.
@@ -65,19 +66,19 @@ func (v *Validator) Validate(
 
 	switch {
 	case err != nil:
-		return schemarules.Result{}, err
+		return topicsetting.ValidationResult{}, err
 	case !rules.ChecksPayload:
 		return result, nil
 	}
 	if _, isPaused := v.slowTopics.Load(topic); isPaused && rules.OnlyReports {
-		return result, schemarules.ErrTooSlow
+		return result, topicsetting.ErrValidationTooSlow
 	}
 
 	withPayloads, err := c.run(ctx, state, true)
 	if err == nil {
 		return withPayloads, nil
 	}
-	if rules.OnlyReports && errors.Is(err, schemarules.ErrTooSlow) {
+	if rules.OnlyReports && errors.Is(err, topicsetting.ErrValidationTooSlow) {
 		v.slowTopics.Store(topic, nil)
 		time.AfterFunc(reportPause, func() { v.slowTopics.Delete(topic) })
 	}
@@ -88,7 +89,7 @@ func (v *Validator) Validate(
 // need not wait for the first read. It returns then, or when ctx ends.
 func (v *Validator) PreloadLoop(ctx context.Context) {
 	validates := func(t *metav1.Topic) bool {
-		rules := schemarules.Of(t.GetConfig().GetSettings())
+		rules := topicsetting.SchemaRulesOf(t.GetConfig().GetSettings())
 		return rules.IsEnabled()
 	}
 
@@ -101,7 +102,7 @@ func (v *Validator) PreloadLoop(ctx context.Context) {
 			}
 			seen = meta
 		}
-		sleep.For(ctx, preloadInterval)
+		async.Sleep(ctx, preloadInterval)
 	}
 }
 
@@ -109,7 +110,7 @@ func (v *Validator) PreloadLoop(ctx context.Context) {
 type batchCheck struct {
 	*Validator
 	topic      string
-	rules      schemarules.Rules
+	rules      topicsetting.SchemaRules
 	batch      []byte
 	beforeWait func()
 
@@ -118,7 +119,9 @@ type batchCheck struct {
 	payloadTime time.Duration
 }
 
-func (c *batchCheck) run(ctx context.Context, state snapshot, checksPayload bool) (schemarules.Result, error) {
+func (c *batchCheck) run(
+	ctx context.Context, state snapshot, checksPayload bool,
+) (topicsetting.ValidationResult, error) {
 	defer c.releaseSlot()
 
 	check := validation.Check{
@@ -138,7 +141,7 @@ func (c *batchCheck) run(ctx context.Context, state snapshot, checksPayload bool
 // call.
 func (c *batchCheck) runWithCurrentState(
 	ctx context.Context, waitMax time.Duration,
-) (state snapshot, result schemarules.Result, err error) {
+) (state snapshot, result topicsetting.ValidationResult, err error) {
 	if c.rules.OnlyReports {
 		if resumesAt := c.reportResumesAt.Load(); resumesAt != nil && time.Now().Before(*resumesAt) {
 			return state, result, errReportPaused

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
@@ -52,7 +52,7 @@ func (c *batchCheck) checkPayload(ctx context.Context, s schema.Checkable, paylo
 	case !errors.Is(misfit, schema.ErrTimeLimit):
 		return misfit, nil
 	case c.rules.OnlyReports:
-		return nil, schemarules.ErrTooSlow
+		return nil, topicsetting.ErrValidationTooSlow
 	}
 
 	if err := c.takeSlot(ctx, c.slots.slow); err != nil {
@@ -69,7 +69,7 @@ func (c *batchCheck) takeSlot(ctx context.Context, slots *semaphore.Weighted) er
 		timeMax, waitMax = reportPayloadTimeMax, reportWaitMax
 	}
 	if c.payloadTime > timeMax {
-		return schemarules.ErrTooSlow
+		return topicsetting.ErrValidationTooSlow
 	}
 
 	if c.payloadTime > 0 {

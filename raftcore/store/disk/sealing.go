@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
@@ -133,7 +133,7 @@ func (p *journaledPebble) newSealTask(ctx context.Context) func() error {
 
 		if errors.Is(err, sealer.ErrAbandoned) {
 			p.logf("sealing failed, and is tried again in %v; no data is lost: %v", sealRetryInterval, err)
-			sleep.For(ctx, sealRetryInterval)
+			async.Sleep(ctx, sealRetryInterval)
 		}
 		if engine.IsSealingSetback(err) {
 			return nil
@@ -150,7 +150,7 @@ func (p *journaledPebble) awaitTurnToSeal(ctx context.Context) error {
 			return fmt.Errorf("%w: it is paused", engine.ErrSealingStopped)
 		case !p.IsDiskSaturated():
 			return nil
-		case !sleep.For(ctx, maintenanceInterval):
+		case !async.Sleep(ctx, maintenanceInterval):
 			return store.ErrClosed
 		}
 	}

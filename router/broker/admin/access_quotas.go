@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -21,7 +21,7 @@ func (s *AccessAdmin) AlterQuota(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	c, err := quotaspec.ParseChange(req.GetQuota())
+	c, err := accessspec.ParseQuotaChange(req.GetQuota())
 	if err != nil {
 		return nil, reason.InvalidField("quota", "%v", err)
 	}
@@ -47,11 +47,11 @@ func (s *AccessAdmin) AlterQuota(
 		})
 }
 
-func (s *AccessAdmin) checkQuotaChange(c quotaspec.Change) error {
+func (s *AccessAdmin) checkQuotaChange(c accessspec.QuotaChange) error {
 	return request.ClientError(s.deps.Backend, metadata.ValidateQuotaEntity(c.Entity, s.deps.Backend.Version()))
 }
 
-func changesOnlyUserRecord(c quotaspec.Change) bool {
+func changesOnlyUserRecord(c accessspec.QuotaChange) bool {
 	for k := range c.Values { // the order does not matter
 		if !k.IsByteRate() {
 			return false
@@ -61,9 +61,9 @@ func changesOnlyUserRecord(c quotaspec.Change) bool {
 }
 
 // byteRateChange returns the change to the user's record, for an entity without a client ID.
-func byteRateChange(c quotaspec.Change) *multiraftv1.AlterUserRequest {
-	produce, setsProduce := c.Values[quotaspec.ProducerByteRate]
-	consume, setsConsume := c.Values[quotaspec.ConsumerByteRate]
+func byteRateChange(c accessspec.QuotaChange) *multiraftv1.AlterUserRequest {
+	produce, setsProduce := c.Values[accessspec.ProducerByteRate]
+	consume, setsConsume := c.Values[accessspec.ConsumerByteRate]
 	return &multiraftv1.AlterUserRequest{Name: c.User, Partly: true, Quota: &multiraftv1.UserQuota{
 		AppendBytes:  uint64(produce),
 		AppendsAsAll: setsProduce && produce == 0,
@@ -72,11 +72,11 @@ func byteRateChange(c quotaspec.Change) *multiraftv1.AlterUserRequest {
 	}}
 }
 
-func buildQuotaChange(a *metadata.Access, c quotaspec.Change) (change *metav1.ChangeAccess, err error) {
+func buildQuotaChange(a *metadata.Access, c accessspec.QuotaChange) (change *metav1.ChangeAccess, err error) {
 	change = new(metav1.ChangeAccess)
 	limits := metadata.LimitsOfQuota(a.ClientQuota(c.Entity))
 	changesUser := false
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		if value, ok := c.Values[k]; ok && c.IsInUserRecord(k) {
 			changesUser = true
 		} else if ok {
@@ -97,7 +97,7 @@ func buildQuotaChange(a *metadata.Access, c quotaspec.Change) (change *metav1.Ch
 func quotaDeletions(a *metadata.Access, user string) (deletions []*metav1.ClientQuota) {
 	for _, q := range a.ClientQuotas() {
 		if q.GetUser() == user {
-			deletions = append(deletions, metadata.NewClientQuota(metadata.EntityOfQuota(q), quotaspec.Limits{}))
+			deletions = append(deletions, metadata.NewClientQuota(metadata.EntityOfQuota(q), accessspec.Limits{}))
 		}
 	}
 	return deletions

@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -53,12 +53,12 @@ func (d *Local) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest
 }
 
 // CheckQuotaChange returns an error if AlterQuota would reject the change.
-func (d *Local) CheckQuotaChange(c quotaspec.Change) error {
+func (d *Local) CheckQuotaChange(c accessspec.QuotaChange) error {
 	return d.admin.Access.checkQuotaChange(c)
 }
 
 // AlterQuota sets or removes limits of a user, a client ID or both.
-func (d *Local) AlterQuota(ctx context.Context, c quotaspec.Change) error {
+func (d *Local) AlterQuota(ctx context.Context, c accessspec.QuotaChange) error {
 	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
 		resp, err := d.admin.Access.AlterQuota(ctx, &multiraftv1.AlterQuotaRequest{Quota: c.ToAPI()})
 		return resp.GetRevision(), err

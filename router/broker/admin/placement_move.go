@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -154,7 +154,7 @@ func (s *PlacementAdmin) proposeTargetReplicas(
 		return 0, reason.Errorf(reason.MoveInProgress,
 			"partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with %s",
 			req.GetPartition(), req.GetTopic(), open.Target.Nodes(),
-			quote.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
+			usertext.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
 	}
 
 	if err != nil {

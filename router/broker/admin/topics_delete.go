@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -137,7 +137,7 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 	case errors.Is(err, metadata.ErrTopicExists):
 		return nil, reason.Errorf(reason.TopicExists,
 			"cannot undelete the topic because another topic named %s already exists; choose a different name: %s",
-			cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
+			cmp.Or(req.GetNewName(), old), usertext.Command("mrctl topic undelete %s --as NEW", old))
 	case errors.Is(err, metadata.ErrUnknownDeletedTopic):
 		return nil, reason.Errorf(reason.UnknownTopic,
 			"no deleted topic with id %d is available to undelete; list deleted topics with: "+

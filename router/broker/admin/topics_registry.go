@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
@@ -28,7 +28,7 @@ func (s *TopicAdmin) checkRegistryPolicy(t *metav1.Topic, next *metav1.TopicConf
 // checkValidatedTopicName rejects schema validation on a topic whose records have a format of their own.
 // That includes the topic of an external registry.
 func checkValidatedTopicName(name string, c *metav1.TopicConfig) error {
-	rules := schemarules.Of(c.GetSettings())
+	rules := topicsetting.SchemaRulesOf(c.GetSettings())
 	if rules.IsEnabled() && (name == registry.Topic || name == metadata.CoordinatorTopicName) {
 		return reason.InvalidField("settings", "topic %s cannot validate schemas, because its records have none", name)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -90,7 +90,7 @@ func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 		}
 
 		list.Add(OfKind(healthkind.ACLNeverMatches),
-			fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
+			fmt.Sprintf("an ACL never matches: %s", usertext.Printable(r.String())), why,
 			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+
 				removeACLCommand(r))
 	}
@@ -105,13 +105,14 @@ func removeACLCommand(r acl.Rule) string {
 	}
 
 	words := []string{
-		"mrctl acl remove", permission, quote.Word(r.Principal), r.Operation.String(), quote.Word(r.Pattern.String()),
+		"mrctl acl remove", permission, usertext.Word(r.Principal), r.Operation.String(),
+		usertext.Word(r.Pattern.String()),
 	}
 	if !r.Prefixed && r.Name != acl.AnyName && strings.HasSuffix(r.Name, "*") {
 		words = append(words, "--literal")
 	}
 	if r.Host != acl.AnyHost {
-		words = append(words, "--from", quote.Word(r.Host))
+		words = append(words, "--from", usertext.Word(r.Host))
 	}
 	return strings.Join(words, " ")
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -24,7 +24,7 @@ func uncompactedTopicNotes(topics []*metav1.Topic) []*multiraftv1.HealthReason {
 			notes.Add(OfKind(healthkind.CompactionOff),
 				fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()),
 				why,
-				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
+				try+usertext.Command("mrctl topic alter %s --compaction on", t.GetName()))
 		}
 	}
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -46,7 +46,7 @@ func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 		notes.Add(OfKind(healthkind.FewRegistryReplicas),
 			fmt.Sprintf("the schema registry's topic has a replication factor of only %d", schemas.GetReplicas()),
 			consequence+"the schema registry may not",
-			quote.Command("mrctl topic alter %s --replicas %s", registry.Topic, five))
+			usertext.Command("mrctl topic alter %s --replicas %s", registry.Topic, five))
 	}
 	return notes.findingsWithOverflowSummary()
 }

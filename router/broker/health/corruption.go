@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -60,13 +60,13 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 		return fmt.Sprintf("the partition has no intact replica. "+putBack+"If the corruption persists, "+
 			"list the compacted records that are lost, and then drop them: %s. "+
 			"If no pack is corrupt, export the readable records and delete the topic, or restore it from a backup",
-			quote.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
+			usertext.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
 	case isOnlyReplica:
 		return fmt.Sprintf("the partition has no other replica. "+putBack+
 			"Otherwise export the records that are still readable, "+
 			"one partition at a time: kcat -C -X max.partition.fetch.bytes=1 stops at the first corrupt batch, "+
 			"and a later offset in -o continues after it. Then delete the topic: %s. "+
-			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
+			"Restore the topic from a backup if you have one", usertext.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
 	case c.raftGroups[0].hasFailedReplicaOn(raftcore.NodeID(st.GetNodeId())):

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -119,7 +119,7 @@ func (u *diskUsage) remedy() string {
 	}
 
 	t := u.topics[0]
-	alter := func(flags string) string { return quote.Command("mrctl topic alter %s "+flags, t.topic.GetName()) }
+	alter := func(flags string) string { return usertext.Command("mrctl topic alter %s "+flags, t.topic.GetName()) }
 	halve := fmt.Sprintf("--retention-bytes %dKiB", max(1, u.largestPartitionBytes/2>>10))
 
 	if t.topic.GetConfig().GetWasTiered() { // a limit on retention would delete all remote records first

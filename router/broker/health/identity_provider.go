@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -21,7 +21,7 @@ func (c *ClusterView) identityProviderNotes() []*multiraftv1.HealthReason {
 		if provider.GetError() != "" {
 			nodes.Add(ofNode(healthkind.IdentityProviderUnavailable, n.GetNodeId()),
 				fmt.Sprintf("node %d cannot use the identity provider", n.GetNodeId()),
-				quote.Printable(provider.GetError()),
+				usertext.Printable(provider.GetError()),
 				"check the provider, --oauth-keys and --oauth-issuer; passwords and existing sessions keep working")
 		}
 

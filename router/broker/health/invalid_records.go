@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker/invalidrecords"
@@ -29,7 +29,7 @@ func (c *ClusterView) invalidRecordNotes() []*multiraftv1.HealthReason {
 	for _, n := range c.nodes {
 		for _, p := range c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetInvalidRecordProducers() {
 			t, _ := c.meta.TopicByName(p.GetTopic())
-			if rules := schemarules.Of(t.GetConfig().GetSettings()); rules.IsEnabled() &&
+			if rules := topicsetting.SchemaRulesOf(t.GetConfig().GetSettings()); rules.IsEnabled() &&
 				rules.OnlyReports == p.GetWereStored() {
 				byTopic[p.GetTopic()] = mergeProducer(byTopic[p.GetTopic()], p)
 			}
@@ -47,7 +47,7 @@ func (c *ClusterView) invalidRecordNotes() []*multiraftv1.HealthReason {
 			notes.Add(OfKind(healthkind.InvalidRecordsRejected),
 				fmt.Sprintf("topic %s rejects records that fail schema validation", topic),
 				describeProducers(producers), "fix these producers, or accept their records with "+
-					quote.Command("mrctl topic alter %s --config schema.validation.mode=report", topic))
+					usertext.Command("mrctl topic alter %s --config schema.validation.mode=report", topic))
 		}
 	}
 	return notes.findingsWithOverflowSummary()
@@ -74,7 +74,7 @@ func describeProducers(producers []*invalidRecordProducer) string {
 
 	var sentences []string
 	for _, p := range producers[:min(len(producers), invalidRecordProducersShownMax)] {
-		sentences = append(sentences, quote.Printable(fmt.Sprintf(
+		sentences = append(sentences, usertext.Printable(fmt.Sprintf(
 			"user %s at %s with client ID %s has sent invalid records (%d), and the latest, at %s, %s",
 			cmp.Or(p.GetUser(), "(none)"), cmp.Or(p.GetHost(), "(unknown)"), cmp.Or(p.GetClientId(), "(none)"),
 			p.GetRecords(), time.UnixMilli(p.GetLatestMs()).UTC().Format(time.RFC3339), p.GetCause())))

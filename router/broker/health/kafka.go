@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -132,7 +132,7 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 		if b.GetReason() == metadata.MirrorNameReserved {
 			why = b.GetReason()
 			advice = "if the topic is not to be copied again, run " +
-				quote.Command("mrctl topic unblock %s", b.GetName())
+				usertext.Command("mrctl topic unblock %s", b.GetName())
 		}
 		notes.Add(OfKind(healthkind.AutoCreationBlocked),
 			fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()), why, advice)

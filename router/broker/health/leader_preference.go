@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -26,7 +26,7 @@ func (c *ClusterView) leaderPreferenceNotes() []*multiraftv1.HealthReason {
 
 	var notes FindingList
 	for _, text := range slices.Sorted(maps.Keys(violations)) {
-		v, preference := violations[text], quote.Printable(text)
+		v, preference := violations[text], usertext.Printable(text)
 		if len(v.unknownRacks) > 0 {
 			notes.Add(OfKind(healthkind.PreferredRackEmpty),
 				fmt.Sprintf("the leader preference %s names racks that have no node", preference),

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -56,20 +56,20 @@ func explainFutureLogTime(t *metav1.Topic) (effects, advice []string) {
 
 	if config.GetCompacting() {
 		effects = append(effects, "compaction by age", "tombstone expiry")
-		advice = append(advice, "To compact by size and without a minimum lag, run "+quote.Command(
+		advice = append(advice, "To compact by size and without a minimum lag, run "+usertext.Command(
 			"mrctl topic alter %s --config segment.bytes=1048576 --reset-config min.compaction.lag.ms", t.GetName()))
 	}
 
 	if metadata.CleanupPolicyOf(config).Delete && config.GetRetentionMs() > 0 {
 		effects = append(effects, "time-based retention")
 		advice = append(advice, "To delete the oldest records by size, run "+
-			quote.Command("mrctl topic alter %s --retention-bytes SIZE", t.GetName()))
+			usertext.Command("mrctl topic alter %s --retention-bytes SIZE", t.GetName()))
 	}
 
 	effects = append(effects, "point-in-time restore")
 	advice = append(advice, "To reset the log time, stop the topic's clients and re-create it: "+
-		quote.Command("mrctl backup NEW_DIR --topic %s", t.GetName())+" && "+
-		quote.Command("mrctl topic delete %s", t.GetName())+" && "+
-		quote.Command("mrctl restore NEW_DIR --topic %s", t.GetName()))
+		usertext.Command("mrctl backup NEW_DIR --topic %s", t.GetName())+" && "+
+		usertext.Command("mrctl topic delete %s", t.GetName())+" && "+
+		usertext.Command("mrctl restore NEW_DIR --topic %s", t.GetName()))
 	return effects, advice
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -28,10 +28,10 @@ func (c *ClusterView) failedLoginNotes() []*multiraftv1.HealthReason {
 
 	var notes FindingList
 	for _, f := range failures {
-		user, host := quote.Printable(cmp.Or(f.GetUser(), "(none)")), f.GetHost()
+		user, host := usertext.Printable(cmp.Or(f.GetUser(), "(none)")), f.GetHost()
 		notes.Add(OfKind(healthkind.LoginsFailing),
 			fmt.Sprintf("logins of user %s from %s keep failing", user, host),
-			fmt.Sprintf("%s (%d failed logins)", quote.Printable(f.GetCause()), counts[source{f.GetUser(), host}]),
+			fmt.Sprintf("%s (%d failed logins)", usertext.Printable(f.GetCause()), counts[source{f.GetUser(), host}]),
 			"correct the credentials of the application on that host, or stop it")
 	}
 	return notes.findingsWithOverflowSummary()

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -49,18 +49,18 @@ func MirrorFindings(
 	for _, g := range status.GetGroups() {
 		if g.GetError() != "" {
 			reported.Add(OfKind(healthkind.MirrorOffsetsNotCopied),
-				fmt.Sprintf("the offsets of consumer group %s are not being copied", quote.Word(g.GetGroup())),
+				fmt.Sprintf("the offsets of consumer group %s are not being copied", usertext.Word(g.GetGroup())),
 				g.GetError(), safety.FixOrExcludeGroup.For(g.GetGroup()))
 		}
 		if wait := time.Duration(g.GetWaitingMs()) * time.Millisecond; wait > groupWaitMax {
 			waiting.Add(OfKind(healthkind.MirrorOffsetsWaiting),
-				fmt.Sprintf("consumer group %s is waiting for its offsets", quote.Word(g.GetGroup())),
+				fmt.Sprintf("consumer group %s is waiting for its offsets", usertext.Word(g.GetGroup())),
 				fmt.Sprintf("%s; it has waited for %v", g.GetWaitingReason(), wait.Truncate(time.Second)),
 				"do not move the consumer group yet; mrctl mirror status shows the state of the topic")
 		}
 		if g.GetState() == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_ON_BOTH_SIDES {
 			onBothSides.Add(OfKind(healthkind.MirrorGroupInBothClusters),
-				fmt.Sprintf("consumer group %s is in use in both clusters", quote.Word(g.GetGroup())),
+				fmt.Sprintf("consumer group %s is in use in both clusters", usertext.Word(g.GetGroup())),
 				"the group has members at the source, and members or its own offsets here, "+
 					"so records can be processed twice",
 				"stop the consumers in one of the clusters. If the group has not really moved: "+

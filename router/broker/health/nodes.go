@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -75,7 +75,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	others := "--addr ADDR"
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())] == nil {
-			others = "--addr " + quote.Word(n.GetClientAddr())
+			others = "--addr " + usertext.Word(n.GetClientAddr())
 			break
 		}
 	}

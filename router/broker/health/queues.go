@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -147,16 +147,16 @@ func (q *QueueChecker) trackLosses(partitions []QueuePartition, nowMillis int64)
 	return isRecent
 }
 
-func (c *queueCheck) name() string { return quote.Word(c.Group.GetName()) }
+func (c *queueCheck) name() string { return usertext.Word(c.Group.GetName()) }
 
 func (c *queueCheck) describeCommand() string {
-	return quote.Command("mrctl queue describe %s", c.Group.GetName())
+	return usertext.Command("mrctl queue describe %s", c.Group.GetName())
 }
 
 func (c *queueCheck) deadRecordsAdvice() string {
 	return fmt.Sprintf("save the records with %s, deliver them again with %s, or give the queue a working "+
-		"dead-letter topic", quote.Command("mrctl queue dead %s", c.Group.GetName()),
-		quote.Command("mrctl queue retry %s", c.Group.GetName()))
+		"dead-letter topic", usertext.Command("mrctl queue dead %s", c.Group.GetName()),
+		usertext.Command("mrctl queue retry %s", c.Group.GetName()))
 }
 
 func (c *queueCheck) lostRecords() *multiraftv1.HealthReason {
@@ -234,9 +234,9 @@ func (c *queueCheck) failingDeadLetters() *multiraftv1.HealthReason {
 	const flag = " --config " + topicsetting.DeadLetterEnable + "=true"
 	advice := "fix the cause, or choose another dead-letter topic with mrctl queue alter"
 	if t, exists := c.meta.TopicByName(name); !exists {
-		advice = "create the topic: " + quote.Command("mrctl topic create %s"+flag, name)
+		advice = "create the topic: " + usertext.Command("mrctl topic create %s"+flag, name)
 	} else if !metadata.AcceptsDeadLetters(t) {
-		advice = "allow dead letters: " + quote.Command("mrctl topic alter %s"+flag, name)
+		advice = "allow dead letters: " + usertext.Command("mrctl topic alter %s"+flag, name)
 	}
 
 	return &multiraftv1.HealthReason{
@@ -317,11 +317,11 @@ func recreatedTopicNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	for _, g := range meta.ShareGroups() {
 		for _, name := range meta.RecreatedTopics(g, false) {
 			notes.Add(OfKind(healthkind.QueueTopicRecreated),
-				fmt.Sprintf("queue %s does not read the new topic %s", quote.Word(g.GetName()), name),
+				fmt.Sprintf("queue %s does not read the new topic %s", usertext.Word(g.GetName()), name),
 				"the queue's topic was deleted, and another topic now has its name",
 				fmt.Sprintf("to read the new topic, run %s. Otherwise run %s",
-					quote.Command("mrctl queue alter %s --add-topic %s", g.GetName(), name),
-					quote.Command("mrctl queue alter %s --remove-topic %s", g.GetName(), name)))
+					usertext.Command("mrctl queue alter %s --add-topic %s", g.GetName(), name),
+					usertext.Command("mrctl queue alter %s --remove-topic %s", g.GetName(), name)))
 		}
 	}
 	return notes.findingsWithOverflowSummary()

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
@@ -48,7 +48,7 @@ func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReaso
 		notes.Add(
 			OfKind(healthkind.RackRebuildLacksSpace),
 			fmt.Sprintf("the other racks lack the disk space to rebuild the replicas of rack %s",
-				quote.Printable(rack)),
+				usertext.Printable(rack)),
 			fmt.Sprintf("if the rack stays down for longer than --replace-after, about %s (%s in total) would not be "+
 				"rebuilt, and would stay missing until the rack is back. The largest belongs to %s",
 				units.FormatCount(len(unplaced), "replica"), units.FormatSizeRoundedUp(bytes), largest.displayName),

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -52,7 +52,7 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 		groups := movable[rack]
 		movableList.Add(OfKind(healthkind.RackFailureStopsGroups),
 			fmt.Sprintf("%s would stop if rack %s fails; being moved: %d",
-				groups, quote.Printable(rack), groups.movingGroupCount),
+				groups, usertext.Printable(rack), groups.movingGroupCount),
 			groups.explainLostMajority(), r.rebalancingAdvice())
 	}
 
@@ -60,10 +60,11 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 		groups := pinned[rack]
 		pinnedList.Add(OfKind(healthkind.RackFailureStopsPinned),
 			fmt.Sprintf("%s with pinned replicas would stop if rack %s fails",
-				groups, quote.Printable(rack)),
+				groups, usertext.Printable(rack)),
 			groups.explainLostMajority()+". An operator chose these nodes, so the replicas are not moved automatically",
 			"move the replicas yourself, or allow automatic moves: "+
-				quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
+				usertext.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic,
+					groups.exampleGroup.partition))
 	}
 
 	notes = slices.Concat(pinnedList.findingsWithOverflowSummary(), r.layoutNotes(), r.view.rackSpaceNotes())
@@ -126,7 +127,7 @@ func (r rackFailureCheck) rebalancingAdvice() string {
 	for _, rack := range r.layout.Racks() {
 		if respondingByRack[rack] == 0 {
 			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have "+
-				"been up for --rebalance-after", quote.Printable(rack))
+				"been up for --rebalance-after", usertext.Printable(rack))
 		}
 	}
 
@@ -166,7 +167,7 @@ func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 		for _, rack := range racks {
 			if count := r.layout.NodeCount(rack); 2*count <= most {
 				notes.Add(OfKind(healthkind.RacksUneven),
-					fmt.Sprintf("rack %s has far fewer nodes than another rack", quote.Printable(rack)),
+					fmt.Sprintf("rack %s has far fewer nodes than another rack", usertext.Printable(rack)),
 					fmt.Sprintf("its node count is %d, and that of the largest rack is %d. "+
 						"Each of three racks holds a replica of every partition with replication factor 3, "+
 						"so each node of this rack carries at least twice the load", count, most),

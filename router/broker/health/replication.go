@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -61,10 +61,10 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 		return "wait while the controller creates the missing replicas"
 	}
 
-	try := "restore the missing replicas: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, want)
+	try := "restore the missing replicas: " + usertext.Command("mrctl topic alter %s --replicas %s", g.topic, want)
 	if largestReplicaCount < want {
 		try += ". If you want the topic to have fewer replicas, lower its replication factor instead: " +
-			quote.Command("mrctl topic alter %s --replicas %s", g.topic, largestReplicaCount)
+			usertext.Command("mrctl topic alter %s --replicas %s", g.topic, largestReplicaCount)
 	}
 	return try
 }

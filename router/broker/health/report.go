@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/remedy"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -158,12 +158,12 @@ func (g *raftGroupState) lostQuorumAdvice(platform remedy.Platform) string {
 	if start, end := g.replicaWithLongestLog.GetLogStart(), g.replicaWithLongestLog.GetHighWatermark(); end > start {
 		left = fmt.Sprintf(
 			"export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
-			quote.Command("mrctl consume %s --partition %s --to %s", g.topic, g.partition, end))
+			usertext.Command("mrctl consume %s --partition %s --to %s", g.topic, g.partition, end))
 	}
 
 	return recoverAdvice + ". If you cannot stop the cluster, " + left + ". " +
 		fmt.Sprintf("After the export, delete the topic: %s. Restore the topic from a backup if you have one",
-			quote.Command("mrctl topic delete %s", g.topic))
+			usertext.Command("mrctl topic delete %s", g.topic))
 }
 
 // cliCommandsToReplaceNode returns the steps that replace node n with a new node.
@@ -232,9 +232,10 @@ func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) 
 // one.
 func cliCommandsToReplaceReplica(g *raftGroupState, n raftcore.NodeID) string {
 	without := slices.DeleteFunc(slices.Clone(g.assignedNodes), func(m raftcore.NodeID) bool { return m == n })
-	return quote.Command("mrctl partition move %s %s --to "+formatNodeList(without)+" --fewer-copies",
+	return usertext.Command("mrctl partition move %s %s --to "+formatNodeList(without)+" --fewer-copies",
 		g.topic, g.partition) +
-		" && " + quote.Command("mrctl partition move %s %s --to "+formatNodeList(g.assignedNodes), g.topic, g.partition)
+		" && " + usertext.Command("mrctl partition move %s %s --to "+formatNodeList(g.assignedNodes), g.topic,
+		g.partition)
 }
 
 func (g *raftGroupState) hasFailedReplicaOn(n raftcore.NodeID) bool {

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/insync"
@@ -38,7 +38,7 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. " +
 			"For the repair that is possible now, run mrctl cluster health"
 	}
-	return shutdownCheck{c, nodes, "rack", quote.Printable(rack), advice}.reasonsNotToStop()
+	return shutdownCheck{c, nodes, "rack", usertext.Printable(rack), advice}.reasonsNotToStop()
 }
 
 // shutdownCheck finds the Raft groups that might lose their quorum if some nodes stopped together.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -169,7 +169,7 @@ func (c *ClusterView) lostObjectProblems() []*multiraftv1.HealthReason {
 				"restore the object, for example from an earlier version or from a copy of the bucket "+
 					"that the nodes have used, and check the bucket's lifecycle rules. "+
 					"To delete these records and all earlier ones, run "+
-					quote.Command("mrctl topic delete-records %s", topic.GetName())+
+					usertext.Command("mrctl topic delete-records %s", topic.GetName())+
 					fmt.Sprintf(" --partition %d --before %d", partition, o.GetEndOffset()))
 		}
 	}

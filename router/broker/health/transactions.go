@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -50,7 +50,7 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 				"transaction ends. Partitions held back: %d. The transaction's timeout is %v",
 				g.topic, g.partition, t.GetLastStableOffset(), count, time.Duration(t.GetTimeoutMs())*time.Millisecond),
 			"check the producer. If it will not commit, restart it, wait for the timeout, "+
-				"or discard the transaction's records: "+quote.Command("mrctl txn abort %s", id))
+				"or discard the transaction's records: "+usertext.Command("mrctl txn abort %s", id))
 	}
 
 	return notes.findingsWithOverflowSummary()

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -39,7 +39,7 @@ type Tracker struct {
 // Counts holds a topic's totals since the node started.
 type Counts struct {
 	Topic              string
-	Rejected, Reported [schemarules.CauseCount]uint64
+	Rejected, Reported [topicsetting.CauseCount]uint64
 	UncheckedBatches   uint64
 }
 
@@ -55,7 +55,7 @@ func NewTracker(meta func() *metadata.State, logger *slog.Logger) *Tracker {
 }
 
 // Add records a batch with at least one invalid record. wasStored is true if the topic only reports.
-func (k *Tracker) Add(t *metav1.Topic, wasStored bool, caller access.Caller, result *schemarules.Result) {
+func (k *Tracker) Add(t *metav1.Topic, wasStored bool, caller access.Caller, result *topicsetting.ValidationResult) {
 	now := time.Now()
 	producer := &multiraftv1.InvalidRecordProducer{
 		Topic: t.GetName(), User: strings.ToValidUTF8(caller.User, "?"), Host: caller.Host, ClientId: caller.ClientID,
@@ -70,7 +70,7 @@ func (k *Tracker) Add(t *metav1.Topic, wasStored bool, caller access.Caller, res
 }
 
 func (k *Tracker) add(
-	t *metav1.Topic, producer *multiraftv1.InvalidRecordProducer, result *schemarules.Result, now time.Time,
+	t *metav1.Topic, producer *multiraftv1.InvalidRecordProducer, result *topicsetting.ValidationResult, now time.Time,
 ) (shouldLog bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

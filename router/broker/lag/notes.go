@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/healthkind"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/broker/health"
 )
@@ -120,12 +120,12 @@ func (b *lagFinding) addPartition(p *multiraftv1.ConsumerPosition) {
 // addHealthNote adds the finding's health note to a list.
 func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	g := b.group
-	group := quote.Printable(g.GetGroup())
+	group := usertext.Printable(g.GetGroup())
 	age := units.FormatRoundedDuration(b.oldestRecordAge)
 	topic := b.topic
-	member := quote.Printable(b.member.GetMemberId())
+	member := usertext.Printable(b.member.GetMemberId())
 	consumer := fmt.Sprintf("%s on %s",
-		cmp.Or(quote.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
+		cmp.Or(usertext.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
@@ -134,7 +134,7 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		why := "the consumer group has no members"
 		try := "restart the consumers, or delete the consumer group if it is no longer needed: " +
-			quote.Command("mrctl consumer delete %s", g.GetGroup())
+			usertext.Command("mrctl consumer delete %s", g.GetGroup())
 		if n := len(g.GetMembers()); n > 0 {
 			why = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n)
 			try = fmt.Sprintf(

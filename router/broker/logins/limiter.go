@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -86,7 +86,7 @@ func (l *Limiter) Attempt(ctx context.Context, user, ip string, check func() err
 
 	for delay > 0 {
 		left := time.Until(deadline)
-		if left <= 0 || !sleep.For(ctx, min(delay, left)) {
+		if left <= 0 || !async.Sleep(ctx, min(delay, left)) {
 			return ErrTooManyFailures
 		}
 		delay, err = l.try(h, key, ip, check)

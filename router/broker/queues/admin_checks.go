@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -77,7 +77,7 @@ func (s *Admin) checkDeadLetterChange(ctx context.Context, meta *metadata.State,
 	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
 	if t, ok := meta.TopicByName(topic); ok && setsTopic && !metadata.AcceptsDeadLetters(t) {
 		return reason.InvalidField("settings", "topic %s does not accept dead letters; to allow them, run %s", topic,
-			quote.Command("mrctl topic alter %s --config "+topicsetting.DeadLetterEnable+"=true", topic))
+			usertext.Command("mrctl topic alter %s --config "+topicsetting.DeadLetterEnable+"=true", topic))
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (s *Admin) checkNoConsumerGroup(ctx context.Context, name string) error {
 	case err == nil:
 		return reason.Errorf(reason.QueueExists,
 			"a consumer group is named %.80q; choose another name for the queue, or run %s",
-			name, quote.Command("mrctl consumer delete %s", name))
+			name, usertext.Command("mrctl consumer delete %s", name))
 	case reason.FromError(err) == reason.UnknownConsumerGroup:
 		return nil
 	default:

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -90,7 +90,7 @@ func (s *Admin) describe(ctx context.Context, name string) (*multiraftv1.Describ
 	retryCtx, stopRetries := withPartOfDeadline(ctx, request.StatusTimeout)
 	defer stopRetries()
 
-	parallel.ForEach(partitionQueriesMax, len(resp.GetPartitions()), func(i int) {
+	async.ForEach(partitionQueriesMax, len(resp.GetPartitions()), func(i int) {
 		resp.Partitions[i] = s.describePartition(ctx, retryCtx, name, resp.GetPartitions()[i])
 	})
 	return resp, nil

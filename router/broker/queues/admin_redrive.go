@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -103,7 +103,7 @@ func (s *Admin) checkRedrive(
 			"most %d bytes together", metadata.ShareGroupNameBytesMax-len(queuecontrol.TrackingQueue("", "")))
 	case g.Config.DeadLetterTopic == "":
 		return nil, reason.InvalidField("group", "the queue has no dead-letter topic; for its dead records, run %s",
-			quote.Command("mrctl queue retry %s", g.GetName()))
+			usertext.Command("mrctl queue retry %s", g.GetName()))
 	}
 
 	for _, t := range table.Meta.SubscribedTopics(g) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -91,7 +91,7 @@ func (w *deadLetterWriter) checkReaders() error {
 
 	return fmt.Errorf("some users may read topic %s but not topic %s, which was added later; change their ACLs, "+
 		"or allow that with %s", name, t.topic.GetName(),
-		quote.Command("mrctl queue alter %s --dead-letter-topic %s", t.group.GetName(), name))
+		usertext.Command("mrctl queue alter %s --dead-letter-topic %s", t.group.GetName(), name))
 }
 
 // writeNext writes the first dead records from an offset on, and returns the offset after them.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -219,7 +219,7 @@ func (r *redrive) acknowledgeWithRetries(ctx context.Context, ack *multiraftv1.A
 		_, err := r.service.acknowledge(ctx, ack)
 		switch reason.FromError(err) {
 		case reason.Stopping, reason.NoLeader, reason.NotLeader, reason.Overloaded, reason.OutcomeUnknown:
-			if r.service.deps.CallTracker.DrainEndedCtx.Err() == nil && sleep.For(ctx, redriveRetryDelay) {
+			if r.service.deps.CallTracker.DrainEndedCtx.Err() == nil && async.Sleep(ctx, redriveRetryDelay) {
 				continue
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -213,7 +213,7 @@ func (a *Admin) verifyNext(
 
 	first, end := nextSections(o, from)
 	resp := &multiraftv1.VerifyRemoteObjectsResponse{NextOffset: int64(o.Sections[end-1].End)}
-	err = parallel.Try(ctx, concurrentReadsMax, end-first, func(_ context.Context, i int) error {
+	err = async.Try(ctx, concurrentReadsMax, end-first, func(_ context.Context, i int) error {
 		_, err := a.monitor.Section(o, first+i)
 		return err
 	})

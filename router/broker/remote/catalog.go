@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/remoteformat"
-	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -22,7 +22,7 @@ func (m *Monitor) keepCatalogCurrent(ctx context.Context) {
 	var writtenAt time.Time // zero if the next upload is due
 	lifetime := time.Duration(m.storage.TokenLifetimeMillis()) * time.Millisecond
 
-	for sleep.For(ctx, catalogInterval) {
+	for async.Sleep(ctx, catalogInterval) {
 		meta := m.storage.Metadata()
 		claimed := meta.RemoteStorage()
 		isOwner := claimed != nil && !claimed.GetIsClaiming() && !claimed.GetHasConflict()

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -111,7 +111,7 @@ func (m *Monitor) currentInputs() inputs {
 func (m *Monitor) repeat(ctx context.Context, problem *string, step func(context.Context, inputs) error) {
 	var last inputs
 	var lastRun time.Time
-	for sleep.For(ctx, pollInterval) {
+	for async.Sleep(ctx, pollInterval) {
 		current := m.currentInputs()
 		if current == last && time.Since(lastRun) < m.interval(problem) {
 			continue
@@ -169,7 +169,7 @@ func (m *Monitor) checkBucket(ctx context.Context, in inputs) error {
 	}
 
 	// The other nodes may still be starting.
-	for i := 0; i < sharedPollsMax && errors.Is(err, tiering.ErrNotShared) && sleep.For(ctx, pollInterval); i++ {
+	for i := 0; i < sharedPollsMax && errors.Is(err, tiering.ErrNotShared) && async.Sleep(ctx, pollInterval); i++ {
 		err = check()
 	}
 	if err != nil || isUnclaimed {
@@ -196,7 +196,7 @@ func (m *Monitor) checkUnusedBucket() error {
 // watchDisk estimates when the disk will be full, for the health report of an outage.
 func (m *Monitor) watchDisk(ctx context.Context) {
 	var freeByMinute []uint64
-	for sleep.For(ctx, time.Minute) {
+	for async.Sleep(ctx, time.Minute) {
 		free, _ := m.deps.Config.DiskSpace.Bytes()
 		freeByMinute = append(freeByMinute[max(0, len(freeByMinute)-diskSamplesMax):], free)
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -156,7 +156,7 @@ func (a *Admin) advanceCopyCheck(ctx context.Context, check *copyCheck, claimed 
 	for began := time.Now(); len(check.pending) > 0 && time.Since(began) < moveStepTime; {
 		batch := check.pending[:min(len(check.pending), concurrentPartitionsMax)]
 		results := make([]*multiraftv1.VerifyRemoteObjectsResponse, len(batch))
-		if err := parallel.Try(own, len(batch), len(batch), func(ctx context.Context, i int) (err error) {
+		if err := async.Try(own, len(batch), len(batch), func(ctx context.Context, i int) (err error) {
 			results[i], err = a.VerifyRemoteObjects(ctx, batch[i])
 			return err
 		}); err != nil {
@@ -225,7 +225,7 @@ func (a *Admin) checkCopyOfObjects(
 	}
 
 	losses := make([]error, len(objects))
-	if err := parallel.Try(ctx, concurrentReadsMax, len(objects), func(_ context.Context, i int) error {
+	if err := async.Try(ctx, concurrentReadsMax, len(objects), func(_ context.Context, i int) error {
 		_, err := a.monitor.storage.Section(objects[i], len(objects[i].Sections)-1)
 		if tiering.IsLost(err) {
 			losses[i] = err

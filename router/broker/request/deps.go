@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/capacity"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -89,8 +89,8 @@ type Config struct {
 	RegistryHasSubject func(ctx context.Context, subject string) bool // may be nil
 	// ValidateSchemas returns the invalid records of an uncompressed batch, or an error if it cannot tell
 	// within waitMax. It calls beforeWait before it blocks. It is nil without a registry.
-	ValidateSchemas func(ctx context.Context, topic string, rules schemarules.Rules, batch []byte,
-		waitMax time.Duration, beforeWait func()) (schemarules.Result, error)
+	ValidateSchemas func(ctx context.Context, topic string, rules topicsetting.SchemaRules, batch []byte,
+		waitMax time.Duration, beforeWait func()) (topicsetting.ValidationResult, error)
 
 	// LargestBatchBytes is the size of the largest batch for which this node has memory. With 0, no
 	// topic can raise the next two limits.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -56,7 +56,7 @@ func alterQuotaActions(_ *metadata.State, r *multiraftv1.AlterQuotaRequest) iter
 		a = a.WithDetail("client-id", cmp.Or(q.GetClientId(), "(default)"))
 	}
 
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		if value, ok := q.GetLimits()[k.String()]; ok && value == 0 {
 			a = a.WithDetail(k.String(), "(default)")
 		} else if ok {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -19,7 +19,7 @@ type countingSource struct{ loads atomic.Int64 }
 
 func (s *countingSource) Section(*partition.RemoteObject, int) ([]byte, error) {
 	s.loads.Add(1)
-	sleep.For(context.Background(), testLatency)
+	async.Sleep(context.Background(), testLatency)
 	return []byte{1}, nil
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
@@ -63,7 +63,7 @@ func (c *sealedCluster) appendRecords(count, largeBytes int) {
 	c.must(err)
 	defer func() { c.must(producer.Close()) }()
 
-	c.must(parallel.Try(c.ctx, len(c.lines), len(c.lines), func(ctx context.Context, p int) error {
+	c.must(async.Try(c.ctx, len(c.lines), len(c.lines), func(ctx context.Context, p int) error {
 		var lines strings.Builder
 		for i := range count {
 			value := fmt.Sprintf("%d %d %d %s", p, len(c.lines[p]), i, strings.Repeat("x", i%2*largeBytes))

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 const (
@@ -65,7 +65,7 @@ func (c *conn) receive(from net.Conn, inFlight chan<- chunk) {
 
 func (c *conn) deliver(to net.Conn, inFlight <-chan chunk) {
 	for next := range inFlight {
-		sleep.For(c.ctx, time.Until(next.dueAt))
+		async.Sleep(c.ctx, time.Until(next.dueAt))
 		if c.isSilent.Load() {
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/multiraftd/multiraftd/internal/ports"
+	"github.com/multiraftd/multiraftd/internal/portable"
 )
 
 // Ports are chosen below Linux's ephemeral range, which starts at 32768. Outgoing connections do
@@ -35,7 +35,7 @@ func FreePorts(n int) (int, error) {
 func reservePortRange(base, n int) error {
 	var releases []func() error
 	for port := base; port < base+n; port++ {
-		_, release, err := ports.Reserve(port)
+		_, release, err := portable.ReservePort(port)
 		if err != nil {
 			for _, release := range releases {
 				err = errors.Join(err, release())

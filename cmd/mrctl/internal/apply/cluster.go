@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	"github.com/multiraftd/multiraftd/internal/clusterversion"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -27,7 +27,7 @@ type clusterState struct {
 	subjects   map[string]liveSubject
 	users      map[string]liveUser
 	userGroups map[string]liveUser
-	quotas     quotaspec.Table
+	quotas     accessspec.QuotaTable
 	defaults   settings.ClusterDefaults
 }
 
@@ -79,7 +79,7 @@ func (s *clusterState) readStatus(ctx context.Context, c *client.Client) error {
 	if s.nodeCount == 0 {
 		return errBootstrapping
 	}
-	if s.nodeCount >= topicdefaults.ReplicationFactor {
+	if s.nodeCount >= topicsetting.DefaultReplicationFactor {
 		return nil
 	}
 
@@ -119,7 +119,7 @@ func (s *clusterState) readUsers(ctx context.Context, c *client.Client) error {
 		s.users[summary.GetName()] = u
 	}
 
-	s.quotas = quotaspec.NewTable(list)
+	s.quotas = accessspec.NewQuotaTable(list)
 	return nil
 }
 

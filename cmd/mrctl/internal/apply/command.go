@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const (
@@ -187,7 +187,7 @@ func (c *command) attemptUntilDone(ctx context.Context, file *File) (*Report, er
 			warn(c.Stderr, "retrying: "+message)
 			lastMessage = message
 		}
-		if !sleep.For(ctx, retryInterval) {
+		if !async.Sleep(ctx, retryInterval) {
 			return report, ctx.Err()
 		}
 	}
@@ -228,7 +228,7 @@ func (c *command) attempt(ctx context.Context, file *File, waitLeft time.Duratio
 }
 
 func warn(stderr io.Writer, message string) {
-	fmt.Fprintf(stderr, "mrctl: %s\n", quote.Printable(message))
+	fmt.Fprintf(stderr, "mrctl: %s\n", usertext.Printable(message))
 }
 
 // print prints the report, and returns the command's error. runErr is why the run stopped early.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -48,9 +48,9 @@ quotas: [{eachUser: true, request_percentage: 50}]`
 		must(c.ChangeRules(ctx, toACLs("User:shop", []permission{"read topic:extra"}),
 			toACLs("User:shop", []permission{"read topic:orders"})))
 		must(c.DeleteUser(ctx, "left"))
-		testkit.Must(t, c.AlterQuota(ctx, quotaspec.Change{
-			Entity: quotaspec.Entity{HasUser: true},
-			Values: map[quotaspec.Key]float64{quotaspec.RequestPercentage: 20},
+		testkit.Must(t, c.AlterQuota(ctx, accessspec.QuotaChange{
+			Entity: accessspec.Entity{HasUser: true},
+			Values: map[accessspec.Key]float64{accessspec.RequestPercentage: 20},
 		}.ToAPI()))
 
 		const kept = "read topic:extra is not in the file, and is kept"

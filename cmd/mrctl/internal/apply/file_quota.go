@@ -6,22 +6,22 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // quotaSpec is a quota in the file.
 type quotaSpec struct {
-	entity quotaspec.Entity
-	limits quotaspec.Limits
+	entity accessspec.Entity
+	limits accessspec.Limits
 }
 
 // readQuota reads a quota. An invalid value rejects the file, because the quota that it was meant for
 // would otherwise be removed.
 func (r *fileReader) readQuota(n *yaml.Node) (q quotaSpec) {
 	keys := []string{"user", "eachUser", "clientId", "eachClient"}
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		keys = append(keys, k.String())
 	}
 	fields := r.mapping(n, "a quota", keys...)
@@ -45,7 +45,7 @@ func (r *fileReader) readQuota(n *yaml.Node) (q quotaSpec) {
 	}
 	r.lineByItem[item] = n.Line
 
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		field := fields[k.String()]
 		if isAbsent(field) {
 			continue

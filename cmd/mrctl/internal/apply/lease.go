@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 const (
@@ -79,7 +79,7 @@ func (l *lease) acquire(ctx context.Context, waitMax time.Duration, onWait func(
 		}
 
 		onWait()
-		if !sleep.For(ctx, leasePollInterval+mathrand.N(leasePollInterval)) {
+		if !async.Sleep(ctx, leasePollInterval+mathrand.N(leasePollInterval)) {
 			return ctx.Err()
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -106,7 +106,7 @@ func (p *planner) planQueueChanges(it *item, q *queueSpec, live *multiraftv1.Que
 		topic, isTopic := strings.CutPrefix(key, queueTopicPrefix)
 		if isTopic && reads(topic) && !slices.Contains(q.topics, topic) {
 			it.notef("topic %s is no longer in the file, and is still read; to discard its jobs, run %s", topic,
-				quote.Command("mrctl queue alter %s --remove-topic %s", q.name, topic))
+				usertext.Command("mrctl queue alter %s --remove-topic %s", q.name, topic))
 		}
 		if isSet && !isInFile {
 			change.RemoveSettings = append(change.RemoveSettings, key)

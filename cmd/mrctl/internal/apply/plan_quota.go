@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 // planQuotas plans the quotas in the file, and then those that have left it.
@@ -22,7 +22,7 @@ func (p *planner) planQuotas() (items []*item) {
 
 	for _, name := range slices.Sorted(maps.Keys(removed)) {
 		entry := removed[name]
-		items = append(items, p.planQuota(quotaSpec{entity: quotaspec.NewEntity(entry.User, entry.ClientID)}))
+		items = append(items, p.planQuota(quotaSpec{entity: accessspec.NewEntity(entry.User, entry.ClientID)}))
 	}
 	return items
 }
@@ -41,9 +41,9 @@ func (p *planner) planQuota(q quotaSpec) *item {
 		it.final = encodeEntry(&quotaEntry{user, clientID, topicEntry{Values: values}})
 	}
 
-	change := quotaspec.Change{Entity: q.entity, Values: map[quotaspec.Key]float64{}}
+	change := accessspec.QuotaChange{Entity: q.entity, Values: map[accessspec.Key]float64{}}
 	var descriptions []string
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		wanted, current := q.limits[k], p.cluster.quotas[q.entity][k]
 		switch {
 		case wanted == current:
@@ -79,7 +79,7 @@ func (p *planner) hasForeignQuota(user string) bool {
 
 		entry := cmp.Or(p.record.quotas[e.String()], &quotaEntry{})
 		isInFile := slices.ContainsFunc(p.file.quotas, func(q quotaSpec) bool { return q.entity == e })
-		for k := range quotaspec.KeyCount {
+		for k := range accessspec.QuotaKeyCount {
 			if _, isRecorded := entry.Values[k.String()]; limits[k] != 0 && (isInFile || !isRecorded) {
 				return true
 			}

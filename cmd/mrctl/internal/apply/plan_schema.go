@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 )
 
@@ -100,8 +100,8 @@ func (p *planner) register(s *schemaSpec) step {
 		run: func(ctx context.Context, _ *client.Client) error {
 			_, warnings, err := p.registry.Register(ctx, s.subject, s.request)
 			for _, warning := range warnings {
-				fmt.Fprintf(p.stderr, "mrctl: schema %s: warning: %s\n", quote.Printable(s.subject),
-					quote.Printable(warning))
+				fmt.Fprintf(p.stderr, "mrctl: schema %s: warning: %s\n", usertext.Printable(s.subject),
+					usertext.Printable(warning))
 			}
 			return err
 		},

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -175,7 +175,7 @@ func clusterWithUser(topics string) *clusterState {
 	user.exists = true
 	state := &clusterState{users: map[string]liveUser{"x": user}}
 	if strings.Contains(topics, "+quota") {
-		state.quotas = quotaspec.Table{{HasUser: true, User: "x"}: {quotaspec.ProducerByteRate: 1}}
+		state.quotas = accessspec.QuotaTable{{HasUser: true, User: "x"}: {accessspec.ProducerByteRate: 1}}
 	}
 	return state
 }

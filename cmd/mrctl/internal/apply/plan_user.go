@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/aclspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 // planPrincipals plans the groups before the users, and the removed groups last. A user's clients then keep
@@ -47,7 +47,7 @@ func (p *planner) planPrincipal(u *userSpec, entry *userEntry, live liveUser) *i
 
 	_, newACLs := splitMemberships(difference(u.permissions, entry.Listed))
 	for _, permission := range newACLs {
-		if warning := aclspec.ResourceWarning(permission.toACL(u.principal())); warning != "" {
+		if warning := accessspec.ResourceWarning(permission.toACL(u.principal())); warning != "" {
 			it.notef("%s", warning)
 		}
 	}

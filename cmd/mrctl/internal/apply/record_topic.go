@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -21,7 +20,7 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 	config := map[string]string{topicsetting.CleanupPolicy: metadata.CompactPolicy}
 	live := cluster.topics[RecordTopic]
 	if live == nil {
-		replicas = min(topicdefaults.ReplicationFactor, cluster.usableNodeCount)
+		replicas = min(topicsetting.DefaultReplicationFactor, cluster.usableNodeCount)
 		err = createTopic(ctx, r.client, client.NewTopic{
 			Name:       RecordTopic,
 			Partitions: 1,
@@ -50,7 +49,7 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 // failure does not stop the run, so it is reported like that of a topic in the file.
 func (r *runner) growRecordTopic(ctx context.Context, cluster *clusterState, current uint32) (Result, error) {
 	result := Result{Kind: kindTopic, Name: RecordTopic}
-	wanted := min(topicdefaults.ReplicationFactor,
+	wanted := min(topicsetting.DefaultReplicationFactor,
 		cmp.Or(r.file.defaultReplicas, cluster.nodeCount-cluster.drainingNodeCount))
 	if current >= wanted {
 		return result, nil

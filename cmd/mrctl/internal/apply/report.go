@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // Report is the outcome of a run, and its JSON output.
@@ -27,7 +27,7 @@ type Result struct {
 	err error
 }
 
-func (r *Result) label() string { return r.Kind + " " + quote.Printable(r.Name) }
+func (r *Result) label() string { return r.Kind + " " + usertext.Printable(r.Name) }
 
 func (r *Report) add(result Result, err error) {
 	if err != nil {
@@ -79,10 +79,10 @@ func (r *Report) Err() error { return errors.Join(r.itemErrors()...) }
 func (r *Report) WriteText(w io.Writer) {
 	for _, result := range r.Items {
 		for _, change := range result.Changes {
-			fmt.Fprintf(w, "%s: %s\n", result.label(), quote.Printable(change))
+			fmt.Fprintf(w, "%s: %s\n", result.label(), usertext.Printable(change))
 		}
 		for _, note := range result.Notes {
-			fmt.Fprintf(w, "%s: note: %s\n", result.label(), quote.Printable(note))
+			fmt.Fprintf(w, "%s: note: %s\n", result.label(), usertext.Printable(note))
 		}
 	}
 }

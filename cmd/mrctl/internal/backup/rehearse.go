@@ -22,7 +22,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -243,13 +243,13 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 			groups[g.Name] = true
 			if g.Left != "" {
 				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s",
-					quote.Printable(g.Name), g.Left)
+					usertext.Printable(g.Name), g.Left)
 			}
 		}
 
 		for _, q := range t.Queues {
 			if q.Left != "" {
-				return fmt.Errorf("test restore did not restore queue %s: %s", quote.Printable(q.Name), q.Left)
+				return fmt.Errorf("test restore did not restore queue %s: %s", usertext.Printable(q.Name), q.Left)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/position"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics with their partitions and
@@ -301,7 +301,7 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 
 		listed++
 		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n",
-			quote.Printable(name), quote.Printable(skipped[name]))
+			usertext.Printable(name), usertext.Printable(skipped[name]))
 	}
 
 	if unlisted > 0 {
@@ -320,7 +320,7 @@ func printRestoredQueues(out io.Writer, restored []backup.Restored) {
 				names[q.Name] = true
 			} else {
 				fmt.Fprintf(out, "queue %s was not restored for topic %s: %s\n",
-					quote.Printable(q.Name), r.As, quote.Printable(q.Left))
+					usertext.Printable(q.Name), r.As, usertext.Printable(q.Left))
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -20,7 +20,7 @@ import (
 func CreateWithDefaultReplication(
 	ctx context.Context, c *client.Client, defaults settings.ClusterDefaults, create func(replicas uint32) error,
 ) (uint32, error) {
-	replicas := defaults.ReplicationFactor(topicdefaults.ReplicationFactor)
+	replicas := defaults.ReplicationFactor(topicsetting.DefaultReplicationFactor)
 	rejected := create(replicas)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
 		return replicas, rejected
@@ -34,11 +34,11 @@ func CreateWithDefaultReplication(
 	if err != nil {
 		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; "+
 			"set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w",
-			topicdefaults.ReplicationFactor, err)
+			topicsetting.DefaultReplicationFactor, err)
 	}
 
 	nodes := uint32(len(status.GetNodes()))
-	if nodes >= topicdefaults.ReplicationFactor {
+	if nodes >= topicsetting.DefaultReplicationFactor {
 		return 0, fmt.Errorf("%w; use --replicas to set a lower replication factor", rejected)
 	}
 	return nodes, create(nodes)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // lockedWriter serializes writes to stderr, which partition readers, progress reports and the
@@ -45,6 +45,6 @@ func (s plainLogHandler) Handle(_ context.Context, r slog.Record) error {
 		message += ": " + strings.Join(details, ", ")
 	}
 
-	_, err := fmt.Fprintf(s, "mrctl: %s\n", quote.Printable(message))
+	_, err := fmt.Fprintf(s, "mrctl: %s\n", usertext.Printable(message))
 	return err
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -145,7 +145,7 @@ func printPackDrop(
 	fmt.Fprintln(cmd.ErrOrStderr(), lostKeysWarning)
 	if !r.Dropped {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Nothing was changed. To delete these records permanently, run: %s\n",
-			quote.Command("mrctl partition drop-corrupt-pack %s %s --confirm %s", r.Topic, r.Partition, r.offsets()))
+			usertext.Command("mrctl partition drop-corrupt-pack %s %s --confirm %s", r.Topic, r.Partition, r.offsets()))
 	}
 	return nil
 }

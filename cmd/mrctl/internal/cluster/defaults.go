@@ -11,7 +11,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -136,7 +135,7 @@ func describeBuiltInDefault(name string) string {
 	var builtIn settings.ClusterDefaults
 	switch name {
 	case settings.DefaultReplicationFactor:
-		return fmt.Sprintf("%d, or the number of nodes if that is lower", topicdefaults.ReplicationFactor)
+		return fmt.Sprintf("%d, or the number of nodes if that is lower", topicsetting.DefaultReplicationFactor)
 	case topicsetting.LeadersPreference:
 		return "none"
 	case settings.LogRetentionMs:

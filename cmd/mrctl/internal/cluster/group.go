@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -40,7 +40,7 @@ GROUP column of "mrctl topic describe".`,
 			if err != nil {
 				return cli.UsageError(fmt.Errorf(
 					"the Raft group ID must be a number, not %q; for a consumer group, run: %s",
-					args[0], quote.Command("mrctl consumer describe %s", args[0])))
+					args[0], usertext.Command("mrctl consumer describe %s", args[0])))
 			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {

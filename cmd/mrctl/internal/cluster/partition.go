@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -168,13 +168,13 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint
 func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, status string) error {
 	if m.QuorumCriticalRack != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n",
-			m.Topic, m.Partition, quote.Printable(m.QuorumCriticalRack))
+			m.Topic, m.Partition, usertext.Printable(m.QuorumCriticalRack))
 	}
 
 	if m.Pinned {
 		fmt.Fprintf(cmd.ErrOrStderr(),
 			"%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,
-			quote.Command("mrctl partition unpin %s %s", m.Topic, m.Partition))
+			usertext.Command("mrctl partition unpin %s %s", m.Topic, m.Partition))
 	}
 
 	return o.PrintJSONOrText(cmd.OutOrStdout(), m, func(w io.Writer) {
@@ -265,7 +265,7 @@ func transferLeaderAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: %s\n",
 			topic, partition, node, err,
-			quote.Command("mrctl partition transfer-leader %s %s --to %s", topic, partition, node))
+			usertext.Command("mrctl partition transfer-leader %s %s --to %s", topic, partition, node))
 		return
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the leader is node %d\n", topic, partition, node)

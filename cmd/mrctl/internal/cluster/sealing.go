@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -97,7 +97,7 @@ func loadSealingReport(ctx context.Context, c *client.Client) (*sealingReport, e
 
 	nodes := cluster.GetNodes()
 	report := &sealingReport{Nodes: make([]nodeSealing, len(nodes))}
-	return report, parallel.Try(ctx, concurrentStatusCallsMax, len(nodes), func(ctx context.Context, i int) error {
+	return report, async.Try(ctx, concurrentStatusCallsMax, len(nodes), func(ctx context.Context, i int) error {
 		ctx, cancel := context.WithTimeout(ctx, nodeStatusTimeout)
 		defer cancel()
 

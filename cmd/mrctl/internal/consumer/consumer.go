@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -84,7 +84,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tTOTAL-LAG\tLAG-SECONDS\tCAUSE")
 					for _, l := range sortRunningFirst(lines) {
 						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\n",
-							quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID,
+							usertext.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID,
 							formatOrDash(l.LagSum),
 							formatOrDash(cmp.Or(l.TotalLagSeconds, l.LagSeconds)), output.DashIfEmpty(l.LagCause))
 					}
@@ -253,14 +253,14 @@ func lagCauseName(c multiraftv1.LagCause) string {
 // writeText prints the description, using the column names of "rpk group describe" where they
 // apply.
 func (d *consumerGroupDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", quote.Printable(d.Group), d.State,
+	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", usertext.Printable(d.Group), d.State,
 		d.CoordinatorNodeID, len(d.Members))
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
 	}
 
 	for _, m := range d.Members {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", quote.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", usertext.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID),
 			output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
 	}
 

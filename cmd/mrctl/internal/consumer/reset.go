@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/position"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -237,7 +237,7 @@ func (r *resetOptions) resolveOffset(
 
 func groupInUseError(group string) error {
 	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have "+
-		"crashed, wait until %s shows no members", group, quote.Command("mrctl consumer describe %s", group))
+		"crashed, wait until %s shows no members", group, usertext.Command("mrctl consumer describe %s", group))
 }
 
 // addHintIfGroupInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
@@ -264,7 +264,7 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 					Group string `json:"group"`
 				}{args[0]}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
-					fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", quote.Printable(v.Group))
+					fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", usertext.Printable(v.Group))
 				})
 			})
 		},

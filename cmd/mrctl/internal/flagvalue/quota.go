@@ -6,21 +6,22 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 // ParseQuotaKey parses the name of a limit, in any letter case, and with hyphens or dots for underscores.
-func ParseQuotaKey(name string) (quotaspec.Key, error) {
-	return quotaspec.ParseKey(strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToLower(strings.TrimSpace(name))))
+func ParseQuotaKey(name string) (accessspec.Key, error) {
+	return accessspec.ParseQuotaKey(strings.NewReplacer("-", "_", ".",
+		"_").Replace(strings.ToLower(strings.TrimSpace(name))))
 }
 
 // ParseQuotaLimit parses a limit such as "10MB/s", "50%" or "unlimited".
-func ParseQuotaLimit(k quotaspec.Key, text string) (limit float64, err error) {
+func ParseQuotaLimit(k accessspec.Key, text string) (limit float64, err error) {
 	text = strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(text), "/s"))
 	if strings.EqualFold(text, Unlimited) {
-		return quotaspec.Unlimited, nil
+		return accessspec.Unlimited, nil
 	}
-	if k == quotaspec.RequestPercentage {
+	if k == accessspec.RequestPercentage {
 		text = strings.TrimSpace(strings.TrimSuffix(text, "%"))
 	}
 
@@ -40,13 +41,13 @@ func ParseQuotaLimit(k quotaspec.Key, text string) (limit float64, err error) {
 }
 
 // FormatQuotaLimit formats a limit so that ParseQuotaLimit accepts the result.
-func FormatQuotaLimit(k quotaspec.Key, limit float64) string {
+func FormatQuotaLimit(k accessspec.Key, limit float64) string {
 	switch {
-	case limit >= quotaspec.Unlimited:
+	case limit >= accessspec.Unlimited:
 		return Unlimited
 	case k.IsByteRate():
 		return FormatRate(uint64(limit))
-	case k == quotaspec.RequestPercentage:
+	case k == accessspec.RequestPercentage:
 		return strconv.FormatFloat(limit, 'f', -1, 64) + "%"
 	}
 	return strconv.FormatFloat(limit, 'f', -1, 64) + "/s"

@@ -3,7 +3,7 @@ package flagvalue
 import (
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 func FuzzParseQuotaLimit(f *testing.F) {
@@ -12,14 +12,14 @@ func FuzzParseQuotaLimit(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, key uint8, text string) {
-		k := quotaspec.Key(key) % quotaspec.KeyCount
+		k := accessspec.Key(key) % accessspec.QuotaKeyCount
 		limit, err := ParseQuotaLimit(k, text)
 		if err != nil {
 			return
 		}
 
 		formatted := FormatQuotaLimit(k, limit)
-		if again, err := ParseQuotaLimit(k, formatted); err != nil || again != min(limit, quotaspec.Unlimited) {
+		if again, err := ParseQuotaLimit(k, formatted); err != nil || again != min(limit, accessspec.Unlimited) {
 			t.Errorf("ParseQuotaLimit(%s, %q) = %v, %v, want %v", k, formatted, again, err, limit)
 		}
 	})

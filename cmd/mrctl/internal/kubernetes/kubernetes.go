@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -78,7 +78,7 @@ func newWaitCommand(o *cli.Options) *cobra.Command {
 					reported = err.Error()
 					fmt.Fprintf(o.Stderr, "waiting for the cluster: %s\n", reported)
 				}
-				if !sleep.For(cmd.Context(), pollInterval) {
+				if !async.Sleep(cmd.Context(), pollInterval) {
 					return cmd.Context().Err()
 				}
 			}

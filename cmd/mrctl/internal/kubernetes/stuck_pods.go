@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 const (
@@ -70,7 +70,7 @@ broken. The command exits without a change as soon as one pod is ready.`,
 				if done || err != nil {
 					return err
 				}
-				if !sleep.For(cmd.Context(), pollInterval) {
+				if !async.Sleep(cmd.Context(), pollInterval) {
 					return cmd.Context().Err()
 				}
 			}

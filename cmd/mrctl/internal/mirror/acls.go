@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
@@ -64,6 +64,6 @@ func printACLs(w io.Writer, result *mirror.ACLResult, isDryRun bool) {
 		fmt.Fprintln(w, "Kafka does not export passwords. Create the users that log in with one:")
 	}
 	for _, name := range result.MissingUsers {
-		fmt.Fprintf(w, "  %s\n", quote.Command("mrctl user create %s", name))
+		fmt.Fprintf(w, "  %s\n", usertext.Command("mrctl user create %s", name))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
@@ -55,6 +55,6 @@ func printBack(w io.Writer, result *mirror.BackResult) {
 		fmt.Fprintf(w, "topic %s: records copied: %d, already at the source: %d\n", t.Topic, t.Copied, t.Verified)
 	}
 	for _, name := range result.Groups {
-		fmt.Fprintf(w, "group %s: can resume at the source\n", quote.Printable(name))
+		fmt.Fprintf(w, "group %s: can resume at the source\n", usertext.Printable(name))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
@@ -69,9 +69,9 @@ func printWithFindings(cmd *cobra.Command, o *cli.Options, result any, f mirror.
 
 func printFindings(w io.Writer, label string, findings []mirror.Finding) {
 	for _, f := range findings {
-		fmt.Fprintf(w, "%s: %s\n", label, quote.Printable(f.Subject+": "+f.Message))
+		fmt.Fprintf(w, "%s: %s\n", label, usertext.Printable(f.Subject+": "+f.Message))
 		if f.Fix != "" {
-			fmt.Fprintf(w, "  fix: %s\n", quote.Printable(f.Fix))
+			fmt.Fprintf(w, "  fix: %s\n", usertext.Printable(f.Fix))
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -136,7 +136,7 @@ func (p *promoteCommand) printWaitReason(reason string) {
 
 	p.lastReason = reason
 	p.printedAt = time.Now()
-	fmt.Fprintf(p.Stderr, "waiting: %s\n", quote.Printable(reason))
+	fmt.Fprintf(p.Stderr, "waiting: %s\n", usertext.Printable(reason))
 }
 
 func (p *promoteCommand) printResult(cmd *cobra.Command, result *mirror.Promotion) error {
@@ -193,7 +193,7 @@ func (p *promoteCommand) printDryRun(cmd *cobra.Command, result *mirror.Promotio
 }
 
 func (p *promoteCommand) warn(message string) {
-	fmt.Fprintf(p.Stderr, "mrctl: warning: %s\n", quote.Printable(message))
+	fmt.Fprintf(p.Stderr, "mrctl: warning: %s\n", usertext.Printable(message))
 }
 
 func formatLastLag(t *multiraftv1.MirroredTopic) string {

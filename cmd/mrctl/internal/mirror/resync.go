@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
@@ -62,7 +62,7 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 
 	return r.source.withClusters(cmd, r.Options, func(c *clusters.Pair) error {
 		isConfirmed := false
-		fmt.Fprintf(r.Stderr, "comparing all records of topic %s with the source\n", quote.Printable(args[0]))
+		fmt.Fprintf(r.Stderr, "comparing all records of topic %s with the source\n", usertext.Printable(args[0]))
 		plan, err := mirror.Resync(cmd.Context(), c, mirror.ResyncConfig{
 			Topic:      args[0],
 			KeepGroups: r.keepGroups,
@@ -104,7 +104,7 @@ func (r *resyncCommand) printPlan(w io.Writer, plan *mirror.ResyncPlan) {
 	case plan.Finishes:
 		fmt.Fprintf(w, "an interrupted resync has deleted the topic; this one only creates it if it is missing, and "+
 			"restores the offsets in %s. To give them up, delete that file\n",
-			quote.Printable(string(newPendingFile(plan.Topic, r.saved.path))))
+			usertext.Printable(string(newPendingFile(plan.Topic, r.saved.path))))
 	case plan.CopiesAgain:
 		fmt.Fprintln(w, "the topic will be copied again")
 	default:
@@ -113,11 +113,11 @@ func (r *resyncCommand) printPlan(w io.Writer, plan *mirror.ResyncPlan) {
 
 	if plan.SavedRecords > 0 {
 		fmt.Fprintf(w, "records that exist only here: %d, to be saved in %s\n", plan.SavedRecords,
-			quote.Printable(r.saved.path))
+			usertext.Printable(r.saved.path))
 	}
 
 	for _, o := range plan.Offsets {
-		fmt.Fprintf(w, "group %s, partition %d: offset %d ", quote.Printable(o.Group), o.Partition, o.Before)
+		fmt.Fprintf(w, "group %s, partition %d: offset %d ", usertext.Printable(o.Group), o.Partition, o.Before)
 		switch {
 		case o.After == nil:
 			fmt.Fprintln(w, "is deleted, because the source has none")
@@ -150,7 +150,7 @@ func (r *resyncCommand) printResult(cmd *cobra.Command, plan *mirror.ResyncPlan)
 
 		fmt.Fprintf(w, "topic %s follows the source again; keep mrctl mirror run running\n", plan.Topic)
 		if r.saved.exists {
-			fmt.Fprintf(w, "saved %d records in %s\n", plan.SavedRecords, quote.Printable(r.saved.path))
+			fmt.Fprintf(w, "saved %d records in %s\n", plan.SavedRecords, usertext.Printable(r.saved.path))
 		}
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/mirror"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 
 // recordFile holds the saved records. It is created with the first one, and never replaces a file.
@@ -46,7 +46,7 @@ func (f *recordFile) write(partition uint32, record *client.Record) (err error) 
 		}
 		f.exists, f.buffer = true, bufio.NewWriter(f.file)
 	}
-	return recordjson.Write(f.buffer, partition, record)
+	return recordtext.WriteJSON(f.buffer, partition, record)
 }
 
 // close makes the file and its name durable.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
@@ -32,7 +32,7 @@ pass --yes.`,
 			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				skipped, err := mirror.Skip(cmd.Context(), c, args[0], func(ranges []mirror.SkippedRange) error {
 					for _, r := range ranges {
-						fmt.Fprintf(o.Stderr, "%s cannot be copied: %s\n", formatRange(r), quote.Printable(r.Cause))
+						fmt.Fprintf(o.Stderr, "%s cannot be copied: %s\n", formatRange(r), usertext.Printable(r.Cause))
 					}
 					return confirm.ask(cmd, o, "Skip these records?")
 				})

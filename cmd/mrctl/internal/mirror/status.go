@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -171,19 +171,19 @@ func (s *status) writeText(w io.Writer, topics []*multiraftv1.MirroredTopic) {
 			s.Topics[i].formatObstacle())
 	}
 	for _, name := range s.SkippedTopics {
-		fmt.Fprintf(w, "%s\tskipped\t-\t-\t-\t-\t-\t-\n", quote.Printable(name))
+		fmt.Fprintf(w, "%s\tskipped\t-\t-\t-\t-\t-\t-\n", usertext.Printable(name))
 	}
 	for _, name := range s.ExcludedTopics {
-		fmt.Fprintf(w, "%s\texcluded\t-\t-\t-\t-\t-\t-\n", quote.Printable(name))
+		fmt.Fprintf(w, "%s\texcluded\t-\t-\t-\t-\t-\t-\n", usertext.Printable(name))
 	}
 
 	if len(s.Groups) > 0 {
 		fmt.Fprintln(w, "\nGROUP\tSTATE")
 	}
 	for _, g := range s.Groups {
-		fmt.Fprintf(w, "%s\t%s", quote.Printable(g.Group), g.State)
+		fmt.Fprintf(w, "%s\t%s", usertext.Printable(g.Group), g.State)
 		if g.WaitingReason != "" {
-			fmt.Fprintf(w, " for %s: %s", formatMillis(g.WaitingMillis), quote.Printable(g.WaitingReason))
+			fmt.Fprintf(w, " for %s: %s", formatMillis(g.WaitingMillis), usertext.Printable(g.WaitingReason))
 		}
 		fmt.Fprintln(w)
 	}
@@ -196,7 +196,7 @@ func (t *topicStatus) formatObstacle() string {
 	if len(t.Obstacles) == 0 {
 		return "none"
 	}
-	return quote.Printable(strings.TrimPrefix(t.Obstacles[0].Problem, "mirrored topic "+t.Topic+" "))
+	return usertext.Printable(strings.TrimPrefix(t.Obstacles[0].Problem, "mirrored topic "+t.Topic+" "))
 }
 
 func formatProgress(t *multiraftv1.MirroredTopic) string {

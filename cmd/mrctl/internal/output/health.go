@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -37,7 +37,7 @@ func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 // WriteHealthReasons prints each problem with its cause and suggested fix.
 func WriteHealthReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
-		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", quote.Printable(r.Problem), quote.Printable(r.Cause),
-			quote.Printable(r.SuggestedFix))
+		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", usertext.Printable(r.Problem), usertext.Printable(r.Cause),
+			usertext.Printable(r.SuggestedFix))
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // EmptyIfNil returns an empty slice in place of nil, so that JSON shows [] rather than null.
@@ -38,7 +38,7 @@ func DashIfEmpty(s string) string {
 	if s == "" {
 		return "-"
 	}
-	return quote.Printable(s)
+	return usertext.Printable(s)
 }
 
 // EnumName returns the name of a protobuf enum value in lowercase and without prefix.
@@ -48,11 +48,11 @@ func EnumName(v fmt.Stringer, prefix string) string {
 
 // EscapingWriter escapes all control characters except newline and tab, so that text from the
 // cluster cannot control the terminal. Each write must consist of whole UTF-8 characters. To escape
-// newlines and tabs too, as in a name, pass the text through quote.Printable first.
+// newlines and tabs too, as in a name, pass the text through usertext.Printable first.
 type EscapingWriter struct{ io.Writer }
 
 func (w EscapingWriter) Write(p []byte) (int, error) {
-	if _, err := io.WriteString(w.Writer, quote.PrintableLines(string(p))); err != nil {
+	if _, err := io.WriteString(w.Writer, usertext.PrintableLines(string(p))); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -48,7 +48,7 @@ func printStatus(o *cli.Options, queue, status string) error {
 	}{queue, status}
 
 	return o.PrintJSONOrText(o.Stdout, result, func(w io.Writer) {
-		fmt.Fprintf(w, "QUEUE\tSTATUS\n%s\t%s\n", quote.Printable(queue), strings.ToUpper(status))
+		fmt.Fprintf(w, "QUEUE\tSTATUS\n%s\t%s\n", usertext.Printable(queue), strings.ToUpper(status))
 	})
 }
 
@@ -106,7 +106,7 @@ func (s *selection) describe(
 	})
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("queue %q reads no such topic or partition; see %s",
-			queue, quote.Command("mrctl queue describe %s", queue))
+			queue, usertext.Command("mrctl queue describe %s", queue))
 	}
 	return selected, nil
 }

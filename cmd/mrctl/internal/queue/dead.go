@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/jobjson"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -66,7 +66,7 @@ func warnAboutRemovedRecords(o *cli.Options, queue string, partitions []*multira
 	if total.DeadLettered+total.DeadDropped > 0 {
 		fmt.Fprintf(o.Stderr, "mrctl: dead records that have left the queue are not included "+
 			"(%d moved to a dead-letter topic, %d dropped); see %s\n",
-			total.DeadLettered, total.DeadDropped, quote.Command("mrctl queue describe %s", queue))
+			total.DeadLettered, total.DeadDropped, usertext.Command("mrctl queue describe %s", queue))
 	}
 }
 
@@ -167,10 +167,10 @@ func (d *deadPrinter) printRanges(
 func (d *deadPrinter) printRecord(p *multiraftv1.QueuePartition, in *multiraftv1.QueueRange, r *client.Record) error {
 	cause := output.EnumName(in.GetCause(), "DEAD_CAUSE_")
 	if d.OutputFormat == "json" {
-		fields := jobjson.Fields{
+		fields := recordtext.JobFields{
 			Topic: p.GetTopic(), Attempt: int(in.GetAttempts()), DeadCause: cause, Reason: in.GetReason(),
 		}
-		return jobjson.Write(d.Stdout, fields, p.GetPartition(), r)
+		return recordtext.WriteJobJSON(d.Stdout, fields, p.GetPartition(), r)
 	}
 
 	fmt.Fprintf(d.table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n",

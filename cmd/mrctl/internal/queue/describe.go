@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -67,7 +67,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 						if l.Paused {
 							topics += " (paused)"
 						}
-						fmt.Fprintf(w, "%s\t%s\n", quote.Printable(l.Queue), output.DashIfEmpty(topics))
+						fmt.Fprintf(w, "%s\t%s\n", usertext.Printable(l.Queue), output.DashIfEmpty(topics))
 					}
 				})
 			})
@@ -189,12 +189,12 @@ func newQueueDescription(resp *multiraftv1.DescribeQueueResponse, now time.Time)
 
 func deliveryNotes(q *multiraftv1.Queue) (notes []string) {
 	addTopic := func(topic string) string {
-		return quote.Command("mrctl queue alter %s --add-topic %s", q.GetGroup(), topic)
+		return usertext.Command("mrctl queue alter %s --add-topic %s", q.GetGroup(), topic)
 	}
 
 	if queuecontrol.IsPaused(q.GetSettings()) {
 		notes = append(notes, "the queue is paused; to continue, run "+
-			quote.Command("mrctl queue resume %s", q.GetGroup()))
+			usertext.Command("mrctl queue resume %s", q.GetGroup()))
 	}
 	for _, topic := range q.GetRecreatedTopics() {
 		notes = append(notes, fmt.Sprintf("topic %s was deleted and created again; to read the new one, run %s",
@@ -210,7 +210,7 @@ func deliveryNotes(q *multiraftv1.Queue) (notes []string) {
 }
 
 func (d *queueDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "QUEUE\t%s\n", quote.Printable(d.Queue))
+	fmt.Fprintf(w, "QUEUE\t%s\n", usertext.Printable(d.Queue))
 	for _, f := range queuespec.Options {
 		value := units.FormatSetting(f.Setting, d.Settings[f.Setting])
 		fmt.Fprintf(w, "%s\t%s\n", strings.ToUpper(f.Flag), output.DashIfEmpty(value))
@@ -225,11 +225,11 @@ func (d *queueDescription) writeText(w io.Writer) {
 	}
 
 	for _, note := range d.Notes {
-		fmt.Fprintln(w, quote.Printable(note))
+		fmt.Fprintln(w, usertext.Printable(note))
 	}
 	for _, p := range d.Partitions {
 		for _, note := range p.notes() {
-			fmt.Fprintf(w, "%s/%d: %s\n", p.Topic, p.Partition, quote.Printable(note))
+			fmt.Fprintf(w, "%s/%d: %s\n", p.Topic, p.Partition, usertext.Printable(note))
 		}
 	}
 }

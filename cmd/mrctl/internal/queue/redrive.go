@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 func newRedriveCommand(o *cli.Options) *cobra.Command {
@@ -57,12 +57,12 @@ func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string
 
 	if total.GetFailed() > 0 {
 		err = errors.Join(err, fmt.Errorf("%d dead letters were not appended, and the next redrive tries them again; "+
-			"for the reasons, run %s", total.GetFailed(), quote.Command("mrctl queue dead %s",
+			"for the reasons, run %s", total.GetFailed(), usertext.Command("mrctl queue dead %s",
 			total.GetTrackingQueue())))
 	}
 	if total.GetInPlace() > 0 {
 		fmt.Fprintf(o.Stderr, "mrctl: %d dead records are not included, because they are not in the dead-letter topic "+
-			"yet; to deliver them again, run %s\n", total.GetInPlace(), quote.Command("mrctl queue retry %s", queue))
+			"yet; to deliver them again, run %s\n", total.GetInPlace(), usertext.Command("mrctl queue retry %s", queue))
 	}
 
 	result := struct {
@@ -71,7 +71,7 @@ func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string
 	}{queue, queuecontrol.NewRedriveCounts(total)}
 
 	return errors.Join(err, o.PrintJSONOrText(o.Stdout, result, func(w io.Writer) {
-		fmt.Fprintf(w, "QUEUE\tREDRIVEN\tSKIPPED\tFAILED\tREMAINING\n%s\t%d\t%d\t%d\t%d\n", quote.Printable(queue),
+		fmt.Fprintf(w, "QUEUE\tREDRIVEN\tSKIPPED\tFAILED\tREMAINING\n%s\t%d\t%d\t%d\t%d\n", usertext.Printable(queue),
 			result.Redriven, result.Skipped, result.Failed, result.Remaining)
 	}))
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -77,10 +77,10 @@ func (r *retryOptions) retry(ctx context.Context, c *client.Client, queue string
 	err = checkAvailable(partitions)
 	if err == nil && r.offset.isSet && result.Retried == 0 {
 		return fmt.Errorf("there is no dead record at offset %d; see %s",
-			r.offset.value, quote.Command("mrctl queue dead %s", queue))
+			r.offset.value, usertext.Command("mrctl queue dead %s", queue))
 	}
 
 	return errors.Join(err, r.PrintJSONOrText(r.Stdout, result, func(w io.Writer) {
-		fmt.Fprintf(w, "QUEUE\tRETRIED\n%s\t%d\n", quote.Printable(queue), result.Retried)
+		fmt.Fprintf(w, "QUEUE\tRETRIED\n%s\t%d\n", usertext.Printable(queue), result.Retried)
 	}))
 }

@@ -15,8 +15,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
-	"github.com/multiraftd/multiraftd/internal/jobjson"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // Exit codes of a job's command. Shells and env report a failed start with the last two.
@@ -51,7 +51,7 @@ func checkExecutable(name string) error {
 	isFile := statErr == nil && !file.IsDir()
 	switch {
 	case isFile && filepath.Base(name) == name:
-		err = fmt.Errorf("%w; for the file in this directory, write %s", err, quote.Word("./"+name))
+		err = fmt.Errorf("%w; for the file in this directory, write %s", err, usertext.Word("./"+name))
 	case isFile:
 		err = fmt.Errorf("%w; make the file executable with chmod +x", err)
 	case strings.ContainsAny(name, " |;>="):
@@ -66,8 +66,8 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 	input := bytes.NewBuffer(job.Value)
 	if r.sendsJSON {
 		input = &bytes.Buffer{}
-		fields := jobjson.Fields{Topic: job.Topic, Attempt: job.Attempt}
-		if err := jobjson.Write(input, fields, job.Partition, &job.Record); err != nil {
+		fields := recordtext.JobFields{Topic: job.Topic, Attempt: job.Attempt}
+		if err := recordtext.WriteJobJSON(input, fields, job.Partition, &job.Record); err != nil {
 			return err
 		}
 	}

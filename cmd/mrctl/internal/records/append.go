@@ -21,8 +21,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
-	"github.com/multiraftd/multiraftd/internal/recordheader"
-	"github.com/multiraftd/multiraftd/internal/schemarules"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -205,7 +205,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 
 func (a *appendOptions) parseHeaders(hasDelay bool) error {
 	for _, text := range a.headerTexts {
-		name, value, ok := recordheader.Parse(text)
+		name, value, ok := recordtext.ParseHeader(text)
 		if !ok {
 			return fmt.Errorf("--header must be text of the form NAME=VALUE, not %.80q", text)
 		}
@@ -277,12 +277,12 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 // addHint extends the error of a rejected batch with the flag that fixes it.
 func (a *appendOptions) addHint(ctx context.Context, c *client.Client, err error) error {
 	rejection, ok := errors.AsType[*client.Error](err)
-	if !ok || rejection.Metadata[schemarules.CauseKey] == "" {
+	if !ok || rejection.Metadata[topicsetting.CauseKey] == "" {
 		return a.addMissingKeyHint(ctx, c, err)
 	}
 
 	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
-		if e.part == rejection.Metadata[schemarules.PartKey] && !e.isEnabled {
+		if e.part == rejection.Metadata[topicsetting.PartKey] && !e.isEnabled {
 			return fmt.Errorf("%w; use --%s", err, e.enableFlag)
 		}
 	}

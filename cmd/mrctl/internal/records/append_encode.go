@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
@@ -175,7 +175,7 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 		line, err := in.next()
 		if errors.Is(err, errRecordSizeLimit) && !a.valueEncoding.isEnabled {
 			err = fmt.Errorf("%w; to raise the limit, run %s", err,
-				quote.Command("mrctl topic alter %s --config max.message.bytes=SIZE", a.topic))
+				usertext.Command("mrctl topic alter %s --config max.message.bytes=SIZE", a.topic))
 		}
 		if err != nil {
 			return client.Record{}, fmt.Errorf("reading stdin: %w", err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 )
@@ -74,7 +74,7 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 	}
 
 	if p.format == "json" {
-		return recordjson.WriteDecoded(out, partition, r, keyJSON, valueJSON)
+		return recordtext.WriteDecodedJSON(out, partition, r, keyJSON, valueJSON)
 	}
 	return p.printPlain(out, partition, &shown)
 }

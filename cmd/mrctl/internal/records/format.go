@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 )
 
 // recordPrintFunc prints one record and the "\n" after it.
@@ -66,5 +66,5 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 }
 
 func writeJSON(out *bufio.Writer, partition uint32, r *client.Record) error {
-	return recordjson.Write(out, partition, r)
+	return recordtext.WriteJSON(out, partition, r)
 }

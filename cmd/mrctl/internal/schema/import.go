@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -142,7 +142,7 @@ func (o *importOptions) write(ctx context.Context, source *sourceSnapshot) error
 		_, err := o.post(ctx, v.subject, v.request, v.String())
 		if status := registry.CodeOf(err).HTTPStatus(); status == http.StatusUnprocessableEntity {
 			return fmt.Errorf("the import stopped at %s: %w; %s leaves the subject out", v, err,
-				quote.Command("--exclude-subject %s", v.subject))
+				usertext.Command("--exclude-subject %s", v.subject))
 		}
 		if err != nil {
 			return fmt.Errorf("the import stopped at %s: %w", v, err)

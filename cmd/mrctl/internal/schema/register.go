@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schemafile"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 )
 
@@ -59,7 +59,7 @@ func newRegisterCommand(o *options) *cobra.Command {
 func (o *options) post(ctx context.Context, subject string, request registry.Request, label string) (int, error) {
 	id, warnings, err := o.client.Register(ctx, subject, request)
 	for _, warning := range warnings {
-		fmt.Fprintf(o.Stderr, "mrctl: %s: %s\n", label, quote.Printable(warning))
+		fmt.Fprintf(o.Stderr, "mrctl: %s: %s\n", label, usertext.Printable(warning))
 	}
 	return id, err
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schemafile"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -34,7 +34,7 @@ func newListCommand(o *options) *cobra.Command {
 
 			return o.PrintJSONOrText(o.Stdout, output.EmptyIfNil(subjects), func(w io.Writer) {
 				for _, subject := range subjects {
-					fmt.Fprintln(w, quote.Printable(subject))
+					fmt.Fprintln(w, usertext.Printable(subject))
 				}
 			})
 		}),
@@ -90,7 +90,7 @@ func (o *options) show(ctx context.Context, subject string, number int) error {
 	}
 
 	text := strings.TrimSpace(schemafile.NormalizeLineEndings(v.Text))
-	_, err := fmt.Fprintln(o.Stdout, quote.PrintableLines(text))
+	_, err := fmt.Fprintln(o.Stdout, usertext.PrintableLines(text))
 	return err
 }
 

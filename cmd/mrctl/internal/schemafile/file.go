@@ -16,7 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/textfile"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -81,7 +81,7 @@ func readText(r io.Reader) (string, error) {
 		return "", fmt.Errorf("the schema exceeds the limit of %d MiB", schema.TextBytesMax>>20)
 	}
 
-	text, err := textfile.DecodeStrict(raw)
+	text, err := usertext.DecodeStrict(raw)
 	if err != nil {
 		return "", err
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/aclspec"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -86,7 +86,7 @@ func parseACL(
 			args[2]))
 	}
 
-	principal, err := aclspec.ParsePrincipal(args[0])
+	principal, err := accessspec.ParsePrincipal(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -100,12 +100,12 @@ func parseACL(
 func formatACL(r *multiraftv1.AccessRule) string { return strings.Join(aclToCommandArgs(r), " ") }
 
 func aclToCommandArgs(r *multiraftv1.AccessRule) []string {
-	words := []string{"allow", quote.Word(r.GetPrincipal()), r.GetOperation(), quote.Word(formatResource(r))}
+	words := []string{"allow", usertext.Word(r.GetPrincipal()), r.GetOperation(), usertext.Word(formatResource(r))}
 	if r.GetDeny() {
 		words[0] = "deny"
 	}
 	if r.GetHost() != "" {
-		words = append(words, "--from", quote.Word(r.GetHost()))
+		words = append(words, "--from", usertext.Word(r.GetHost()))
 	}
 	if !r.GetPrefixed() && r.GetName() != "*" && strings.HasSuffix(r.GetName(), "*") {
 		words = append(words, "--literal")
@@ -185,7 +185,8 @@ the output cannot grant access that the ACL does not grant now.`,
 
 					for _, r := range rules {
 						if why := r.GetNeverMatches(); why != "" {
-							fmt.Fprintf(w, "# mrctl acl %s # never matches: %s\n", formatACL(r), quote.Printable(why))
+							fmt.Fprintf(w, "# mrctl acl %s # never matches: %s\n", formatACL(r),
+								usertext.Printable(why))
 						}
 					}
 				})
@@ -210,7 +211,7 @@ func newACLAddCommand(
 			if err != nil {
 				return err
 			}
-			if err := aclspec.CheckLineEnding(rule); err != nil {
+			if err := accessspec.CheckLineEnding(rule); err != nil {
 				return err
 			}
 
@@ -241,7 +242,7 @@ func newACLAddCommand(
 // transactional ID has a suspicious resource name. The name is suspicious if it has a "*" that does
 // not act as a wildcard, or a control character such as a CR from a Windows line ending.
 func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) {
-	if warning := aclspec.ResourceWarning(rule); warning != "" {
+	if warning := accessspec.ResourceWarning(rule); warning != "" {
 		fmt.Fprintln(o.Stderr, "mrctl: warning: "+warning)
 	}
 }
@@ -252,10 +253,10 @@ func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) 
 func warnIfPrincipalSuspicious(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
 	// The ACL has been added, so a failure here must not fail the command.
 	users, err := c.ListUsers(ctx)
-	if warning := aclspec.AnonymousWarning(rule, users); warning != "" {
+	if warning := accessspec.AnonymousWarning(rule, users); warning != "" {
 		fmt.Fprintln(o.Stderr, "mrctl: warning: "+warning)
 	}
-	if note := aclspec.UnknownUserNote(rule, users); note != "" && err == nil {
+	if note := accessspec.UnknownUserNote(rule, users); note != "" && err == nil {
 		fmt.Fprintln(o.Stderr, "mrctl: note: "+note)
 	}
 }

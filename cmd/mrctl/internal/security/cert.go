@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -173,7 +173,7 @@ func issueCert(
 
 	ca, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w; create the CA first with %s", err, quote.Command("mrctl cert ca %s", dir))
+		return fmt.Errorf("%w; create the CA first with %s", err, usertext.Command("mrctl cert ca %s", dir))
 	}
 	if err != nil {
 		return err

@@ -12,9 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
-	"github.com/multiraftd/multiraftd/internal/aclspec"
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // NewQuotaCommand returns the command "mrctl quota".
@@ -57,8 +56,8 @@ func (f *entityFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.defaultClientID, "each-client", false, "select the default for each client ID")
 }
 
-func (f *entityFlags) entity(cmd *cobra.Command) (quotaspec.Entity, error) {
-	e := quotaspec.Entity{
+func (f *entityFlags) entity(cmd *cobra.Command) (accessspec.Entity, error) {
+	e := accessspec.Entity{
 		HasUser: f.user != "" || f.defaultUser, User: f.user,
 		HasClientID: f.clientID != "" || f.defaultClientID, ClientID: f.clientID,
 	}
@@ -72,7 +71,7 @@ func (f *entityFlags) entity(cmd *cobra.Command) (quotaspec.Entity, error) {
 		return e, cli.UsageError(errors.New("to select a default quota, use --each-user or --each-client"))
 	case strings.HasPrefix(f.user, "User:"):
 		return e, cli.UsageError(errors.New(`--for-user takes a user name without the prefix "User:"`))
-	case e == quotaspec.Entity{}:
+	case e == accessspec.Entity{}:
 		return e, cli.UsageError(errors.New(
 			"select the clients with --for-user or --each-user, with --for-client or --each-client, or with both"))
 	}
@@ -91,7 +90,7 @@ func newQuotaListCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				table := quotaspec.NewTable(users)
+				table := accessspec.NewQuotaTable(users)
 				return printQuotas(o, cmd, table, table.Entities()...)
 			})
 		},
@@ -130,8 +129,8 @@ func newQuotaSetCommand(o *cli.Options) *cobra.Command {
 }
 
 // parseQuotaLimits also accepts several limits in one argument, as kafka-configs.sh does.
-func parseQuotaLimits(args []string) (map[quotaspec.Key]float64, error) {
-	values := map[quotaspec.Key]float64{}
+func parseQuotaLimits(args []string) (map[accessspec.Key]float64, error) {
+	values := map[accessspec.Key]float64{}
 	for pair := range strings.SplitSeq(strings.Join(args, ","), ",") {
 		name, text, ok := strings.Cut(pair, "=")
 		if !ok {
@@ -162,7 +161,7 @@ func newQuotaDeleteCommand(o *cli.Options) *cobra.Command {
 			"mrctl quota delete --for-client export",
 		),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			values := map[quotaspec.Key]float64{}
+			values := map[accessspec.Key]float64{}
 			for _, name := range args {
 				k, err := flagvalue.ParseQuotaKey(name)
 				if err != nil {
@@ -179,7 +178,7 @@ func newQuotaDeleteCommand(o *cli.Options) *cobra.Command {
 }
 
 // alterQuota changes the limits in values, or removes all limits if values is empty. It prints the result.
-func alterQuota(o *cli.Options, cmd *cobra.Command, flags *entityFlags, values map[quotaspec.Key]float64) error {
+func alterQuota(o *cli.Options, cmd *cobra.Command, flags *entityFlags, values map[accessspec.Key]float64) error {
 	e, err := flags.entity(cmd)
 	if err != nil {
 		return err
@@ -191,9 +190,9 @@ func alterQuota(o *cli.Options, cmd *cobra.Command, flags *entityFlags, values m
 			return err
 		}
 
-		limits, exists := quotaspec.NewTable(users)[e]
+		limits, exists := accessspec.NewQuotaTable(users)[e]
 		removesAll, setsAny := len(values) == 0, false
-		for k := range quotaspec.KeyCount {
+		for k := range accessspec.QuotaKeyCount {
 			if value, ok := values[k]; ok || removesAll && limits[k] != 0 {
 				limits[k], values[k], setsAny = value, value, setsAny || value != 0
 			}
@@ -202,13 +201,13 @@ func alterQuota(o *cli.Options, cmd *cobra.Command, flags *entityFlags, values m
 			return fmt.Errorf("%s has no quota; to see the quotas, run: mrctl quota list", e)
 		}
 
-		if err := c.AlterQuota(ctx, quotaspec.Change{Entity: e, Values: values}.ToAPI()); err != nil {
+		if err := c.AlterQuota(ctx, accessspec.QuotaChange{Entity: e, Values: values}.ToAPI()); err != nil {
 			return err
 		}
-		if note := aclspec.MissingUserNote("the quota", e.User, users); note != "" && e.User != "" && setsAny {
+		if note := accessspec.MissingUserNote("the quota", e.User, users); note != "" && e.User != "" && setsAny {
 			fmt.Fprintln(o.Stderr, "mrctl: note: "+note)
 		}
-		return printQuotas(o, cmd, quotaspec.Table{e: limits}, e)
+		return printQuotas(o, cmd, accessspec.QuotaTable{e: limits}, e)
 	})
 }
 
@@ -218,7 +217,7 @@ type quotaRow struct {
 	Limits   map[string]float64 `json:"limits"`
 }
 
-func printQuotas(o *cli.Options, cmd *cobra.Command, table quotaspec.Table, entities ...quotaspec.Entity) error {
+func printQuotas(o *cli.Options, cmd *cobra.Command, table accessspec.QuotaTable, entities ...quotaspec.Entity) error {
 	rows := []quotaRow{}
 	for _, e := range entities {
 		user, clientID := e.Names()
@@ -229,7 +228,7 @@ func printQuotas(o *cli.Options, cmd *cobra.Command, table quotaspec.Table, enti
 		fmt.Fprintln(w, "USER\tCLIENT ID\tPRODUCE\tCONSUME\tREQUEST TIME\tMUTATIONS")
 		for i, e := range entities {
 			fmt.Fprintf(w, "%s\t%s", formatQuotaName(rows[i].User), formatQuotaName(rows[i].ClientID))
-			for k := range quotaspec.KeyCount {
+			for k := range accessspec.QuotaKeyCount {
 				text := "-"
 				if limit := table[e][k]; limit != 0 {
 					text = flagvalue.FormatQuotaLimit(k, limit)
@@ -248,5 +247,5 @@ func formatQuotaName(name *string) string {
 	case *name == "":
 		return "(each)"
 	}
-	return quote.Printable(*name)
+	return usertext.Printable(*name)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/aclspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -98,7 +98,7 @@ password.`,
 				newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
 			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
 			for _, rule := range rules {
-				if err := aclspec.CheckLineEnding(rule); err != nil {
+				if err := accessspec.CheckLineEnding(rule); err != nil {
 					return err
 				}
 			}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -93,6 +93,6 @@ func refresh(
 		if _, err := fmt.Fprintf(out, "%s%s", clearScreen, &screen); err != nil {
 			return err
 		}
-		sleep.For(ctx, refreshInterval)
+		async.Sleep(ctx, refreshInterval)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -118,5 +118,5 @@ func cell(text string) string {
 	if runes := []rune(text); len(runes) > nameRunesMax {
 		text = string(runes[:nameRunesMax]) + "..."
 	}
-	return output.DashIfEmpty(quote.Printable(text))
+	return output.DashIfEmpty(usertext.Printable(text))
 }

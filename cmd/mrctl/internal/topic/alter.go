@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -245,7 +245,7 @@ func (a *alterOptions) alterRetentionAndSettings(
 	}
 	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {
 		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n",
-			quote.Command("mrctl topic alter %s --compaction on", a.topic))
+			usertext.Command("mrctl topic alter %s --compaction on", a.topic))
 	}
 	return nil
 }

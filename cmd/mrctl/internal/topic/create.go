@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -96,10 +96,10 @@ of each key, and rejects records without a key.`,
 		},
 	}
 
-	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
+	cmd.Flags().Uint32Var(&partitions, "partitions", topicsetting.DefaultPartitionCount, "number of partitions")
 	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf(
 		"number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)",
-		topicdefaults.ReplicationFactor))
+		topicsetting.DefaultReplicationFactor))
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the topic if it already exists")
 	retention.defineFlags(cmd)
 	configs.defineFlags(cmd)

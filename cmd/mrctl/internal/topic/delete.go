@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -97,7 +97,7 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, per
 		v.UndeletePeriodMs = kept.Milliseconds()
 		if kept > 0 {
 			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n",
-				flagvalue.FormatRetentionTime(v.UndeletePeriodMs), quote.Command("mrctl topic undelete %s", name))
+				flagvalue.FormatRetentionTime(v.UndeletePeriodMs), usertext.Command("mrctl topic undelete %s", name))
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText)
 	})

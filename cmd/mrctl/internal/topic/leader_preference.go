@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
@@ -13,7 +13,7 @@ import (
 // describeLeaderPreference returns a topic's leader preference with the number of leaders in each of its
 // racks, or "" if the topic has none.
 func describeLeaderPreference(desc *multiraftv1.DescribeResponse) string {
-	text := quote.Printable(desc.GetLeaderPreference())
+	text := usertext.Printable(desc.GetLeaderPreference())
 	p, err := leadership.ParsePreference(desc.GetLeaderPreference())
 	if err != nil {
 		return text // empty, or the syntax of a later release
@@ -35,11 +35,11 @@ func describeLeaderPreference(desc *multiraftv1.DescribeResponse) string {
 	for _, rack := range p.Racks {
 		switch {
 		case !slices.Contains(racks, rack):
-			facts = append(facts, fmt.Sprintf("no node is in %s, the racks are %q", quote.Printable(rack),
+			facts = append(facts, fmt.Sprintf("no node is in %s, the racks are %q", usertext.Printable(rack),
 				slices.Compact(slices.Sorted(slices.Values(racks)))))
 		case leaders[rack] > 0 || p.Rank(rack) == 0:
 			facts = append(facts, fmt.Sprintf("%d of %d leaders are in %s", leaders[rack], len(desc.GetPartitions()),
-				quote.Printable(rack)))
+				usertext.Printable(rack)))
 		}
 	}
 	return fmt.Sprintf("%s (%s)", text, strings.Join(facts, "; "))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; " +
@@ -50,7 +50,7 @@ func listBlockedTopicNames(o *cli.Options, cmd *cobra.Command) error {
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tREASON")
 			for _, b := range v.Entries {
-				fmt.Fprintf(w, "%s\t%s\n", b.Name, quote.Printable(b.Reason))
+				fmt.Fprintf(w, "%s\t%s\n", b.Name, usertext.Printable(b.Reason))
 			}
 		})
 	})

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
@@ -149,7 +149,7 @@ func (d *timeline) formatSpanAnnotations(s *traceSpan) string {
 	var notes []string
 	for _, a := range displayedSpanAttributes {
 		if v, ok := s.Attributes[a.key]; ok {
-			notes = append(notes, quote.Printable(fmt.Sprintf("%s=%v", a.label, v)))
+			notes = append(notes, usertext.Printable(fmt.Sprintf("%s=%v", a.label, v)))
 		}
 	}
 

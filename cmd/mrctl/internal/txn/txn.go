@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -103,7 +103,7 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "TRANSACTIONAL-ID\tSTATE\tAGE\tTIMEOUT\tPRODUCER-ID\tCOORDINATOR")
 					for _, s := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", quote.Printable(s.ID), s.State, s.formatAge(),
+						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", usertext.Printable(s.ID), s.State, s.formatAge(),
 							s.timeout(), s.ProducerID, s.CoordinatorNodeID)
 					}
 				})
@@ -159,7 +159,8 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 func (d transactionDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "TRANSACTIONAL-ID\t%s\nSTATE\t%s\nAGE\t%s\nTIMEOUT\t%v\nPRODUCER-ID\t%d\nPRODUCER-EPOCH\t%d\n"+
 		"COORDINATOR\t%d\nCOMMITS-OFFSETS\t%t\n",
-		quote.Printable(d.ID), d.State, d.formatAge(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID,
+		usertext.Printable(d.ID), d.State, d.formatAge(), d.timeout(), d.ProducerID, d.ProducerEpoch,
+		d.CoordinatorNodeID,
 		d.HasConsumerOffsets)
 	if len(d.Topics) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITIONS")
@@ -192,7 +193,7 @@ loses these records.`,
 					return err
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), abortResult{args[0], true}, func(w io.Writer) {
-					fmt.Fprintf(w, "TRANSACTIONAL-ID\tSTATUS\n%s\taborted\n", quote.Printable(args[0]))
+					fmt.Fprintf(w, "TRANSACTIONAL-ID\tSTATUS\n%s\taborted\n", usertext.Printable(args[0]))
 				})
 			})
 		},

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/quotaspec"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
@@ -43,7 +43,7 @@ func (h *SecurityHandler) DescribeClientQuotas(
 
 	// Entries must not be nil, because the Java client fails on a null array.
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
-	table := quotaspec.NewTable(all)
+	table := accessspec.NewQuotaTable(all)
 	for _, e := range table.Entities() {
 		if matchesQuotaFilter(req, e) {
 			resp.Entries = append(resp.Entries, describeQuota(e, table[e]))
@@ -52,7 +52,7 @@ func (h *SecurityHandler) DescribeClientQuotas(
 	return resp
 }
 
-func describeQuota(e quotaspec.Entity, limits quotaspec.Limits) (entry kmsg.DescribeClientQuotasResponseEntry) {
+func describeQuota(e accessspec.Entity, limits accessspec.Limits) (entry kmsg.DescribeClientQuotasResponseEntry) {
 	for _, entityType := range []string{userEntity, clientIDEntity} {
 		if name, ok := entityName(e, entityType); ok && name == "" {
 			entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: entityType})
@@ -62,7 +62,7 @@ func describeQuota(e quotaspec.Entity, limits quotaspec.Limits) (entry kmsg.Desc
 		}
 	}
 
-	for k := range quotaspec.KeyCount {
+	for k := range accessspec.QuotaKeyCount {
 		if limits[k] != 0 {
 			entry.Values = append(entry.Values,
 				kmsg.DescribeClientQuotasResponseEntryValue{Key: k.String(), Value: limits[k]})
@@ -72,7 +72,7 @@ func describeQuota(e quotaspec.Entity, limits quotaspec.Limits) (entry kmsg.Desc
 }
 
 // entityName returns the part of e that has the given Kafka entity type. An empty name is the default.
-func entityName(e quotaspec.Entity, entityType string) (name string, ok bool) {
+func entityName(e accessspec.Entity, entityType string) (name string, ok bool) {
 	switch entityType {
 	case userEntity:
 		return e.User, e.HasUser
@@ -118,7 +118,7 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 
 // matchesQuotaFilter reports whether the request selects the quota of e. A strict request does not
 // select an entity that has more parts than the filter.
-func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, e quotaspec.Entity) bool {
+func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, e accessspec.Entity) bool {
 	for _, c := range req.Components {
 		name, ok := entityName(e, c.EntityType)
 		if !ok || c.MatchType == kmsg.QuotasMatchTypeDefault && name != "" ||
@@ -194,12 +194,12 @@ func invalidQuotaError(format string, args ...any) error {
 }
 
 // parseQuotaChange validates one entry of an AlterClientQuotas request.
-func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry) (c quotaspec.Change, err error) {
+func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry) (c accessspec.QuotaChange, err error) {
 	if c.Entity, err = parseQuotaEntity(e.Entity); err != nil {
 		return c, err
 	}
 
-	c.Values = map[quotaspec.Key]float64{}
+	c.Values = map[accessspec.Key]float64{}
 	seen := map[string]bool{}
 	for _, op := range e.Ops {
 		if seen[op.Key] {
@@ -207,7 +207,7 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry) (c quotaspec.Change,
 		}
 		seen[op.Key] = true
 
-		k, err := quotaspec.ParseKey(op.Key)
+		k, err := accessspec.ParseQuotaKey(op.Key)
 		switch {
 		case op.Remove && err != nil:
 			continue // as in Kafka, removing a quota that is not set succeeds
@@ -223,7 +223,7 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry) (c quotaspec.Change,
 	return c, nil
 }
 
-func parseQuotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quotaspec.Entity, err error) {
+func parseQuotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e accessspec.Entity, err error) {
 	for _, part := range parts {
 		var name string
 		if part.Name != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -57,7 +57,7 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 	defer cancel()
 
 	slices.SortStableFunc(changes, compareByPartition)
-	parallel.ForEach(concurrentChangesMax, len(changes), func(first int) {
+	async.ForEach(concurrentChangesMax, len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
 			// Skip a change that repeats the previous change's partition. The goroutine that
 			// handles the partition's first change applies all of them in order.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -65,7 +65,7 @@ func changeTopics(
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
 
-	parallel.ForEach(concurrentChangesMax, len(errs), func(i int) {
+	async.ForEach(concurrentChangesMax, len(errs), func(i int) {
 		if errs[i] == nil {
 			errs[i] = mapAdminError(ctx.Err())
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -48,7 +48,7 @@ func (t *mutationThrottle) run(ctx context.Context, change func() error) error {
 
 		deadline, hasDeadline := ctx.Deadline()
 		if t.rejects || hasDeadline && time.Until(deadline) < e.RetryAfter+changeTimeMin ||
-			!sleep.For(ctx, e.RetryAfter) {
+			!async.Sleep(ctx, e.RetryAfter) {
 			t.postponeRetry(e.RetryAfter)
 			return handler.NewError(kerr.ThrottlingQuotaExceeded.Code, e.Message)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // LightClient lets other benchmarks use this package's load generator, which costs almost no CPU time. It
@@ -149,7 +149,7 @@ func (c *LightClient) ConsumeRepeatedly(
 
 // readTopic reads every batch once. It opens the connections that are nil, for the lifetime of ctx.
 func (c *LightClient) readTopic(ctx context.Context, conns []*kafkaConn) error {
-	return parallel.Try(ctx, len(conns), len(conns), func(_ context.Context, i int) (err error) {
+	return async.Try(ctx, len(conns), len(conns), func(_ context.Context, i int) (err error) {
 		if conns[i] == nil {
 			conns[i], err = dialKafka(ctx, c.leaders[i].addr)
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 )
 
@@ -180,7 +180,7 @@ func (b *benchmark) measureOneReader(ctx context.Context) error {
 
 func (b *benchmark) measureManyReaders(ctx context.Context) error {
 	began, share := time.Now(), int64(b.records/readers)
-	if err := parallel.Try(ctx, readers, readers, func(ctx context.Context, i int) error {
+	if err := async.Try(ctx, readers, readers, func(ctx context.Context, i int) error {
 		_, err := b.read(ctx, int64(i)*share, int64(i+1)*share)
 		return err
 	}); err != nil {

@@ -1,2 +1,0 @@
-// Package parallel runs a loop in a bounded number of goroutines.
-package parallel

@@ -1,2 +1,0 @@
-// Package textfile decodes text files as editors and Windows tools save them.
-package textfile
