@@ -162,7 +162,7 @@ type ReplicaConfig struct {
 	// Backlog reports how long the node's log writes wait for the disk. If it is nil, the wait is
 	// assumed to be 0.
 	Backlog *Backlog
-	// VersionGate holds the highest cluster version that the replica may use in proposals. If Gate is nil,
+	// VersionGate holds the highest cluster version that the replica may use in proposals. If VersionGate is nil,
 	// the replica uses raftcore.OldestRunningVersion.
 	VersionGate *VersionGate
 
@@ -191,7 +191,7 @@ type ReplicaConfig struct {
 	CatchUp *CatchUpBudget
 	// Searches limits the index searches of all replicas on the node. It may be nil.
 	Searches *SearchQueue
-	// LogRetention limits how many applied entries stay in the Raft log. If Keep is zero, the log is
+	// LogRetention limits how many applied entries stay in the Raft log. If LogRetention is zero, the log is
 	// truncated only when the state machine deletes records.
 	LogRetention   LogRetention
 	RetentionTicks int // interval between retention checks; default 100

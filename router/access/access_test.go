@@ -86,7 +86,7 @@ func newAllowACL(user string, op acl.Operation, resource acl.Resource) *metav1.R
 
 var ordersTopic = acl.Resource{Kind: acl.Topic, Name: "orders"}
 
-func TestGateAllowsAllWhenDisabled(t *testing.T) {
+func TestAuthorizerAllowsAllWhenDisabled(t *testing.T) {
 	c := newTestMetadata(t)
 	var none *Authorizer
 	for _, g := range []*Authorizer{none, NewAuthorizer(Config{}), NewAuthorizer(Config{Meta: c.machine.State})} {
@@ -96,7 +96,7 @@ func TestGateAllowsAllWhenDisabled(t *testing.T) {
 	}
 }
 
-func TestGateDenialNamesMissingACL(t *testing.T) {
+func TestAuthorizerDenialNamesMissingACL(t *testing.T) {
 	c := newTestMetadata(t)
 	c.applyAccessChange(&metav1.ChangeAccess{
 		Authorization: proto.Bool(true),
@@ -165,7 +165,7 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	}
 }
 
-func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
+func TestAuthorizerDeniesUntilMetadataIsCurrent(t *testing.T) {
 	c := newTestMetadata(t)
 	caughtUp := false
 	g := NewAuthorizer(Config{
@@ -328,7 +328,7 @@ func TestDenialShortensOverlongName(t *testing.T) {
 	}
 }
 
-func TestGateAllowsIfNodeCatchesUpDuringCheck(t *testing.T) {
+func TestAuthorizerAllowsIfNodeCatchesUpDuringCheck(t *testing.T) {
 	caughtUp := false
 	g := NewAuthorizer(Config{
 		Meta:     newTestMetadata(t).machine.State,

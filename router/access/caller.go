@@ -32,7 +32,7 @@ type Caller struct {
 	Login *metav1.User
 	// Certificate is set if the caller has authenticated with a client certificate.
 	Certificate acl.DistinguishedName
-	// Groups come from the caller's token. The Gate adds the groups in the user's record.
+	// Groups come from the caller's token. The Authorizer adds the groups in the user's record.
 	Groups *Groups
 	// ExpiresAt is when the caller's token or console session ends. It is zero for other methods, and
 	// for a forwarded request.

@@ -1,7 +1,7 @@
 // Package access implements authentication, authorization and quotas for all client protocols.
 //
 //	connection, call --> authenticate: Passwords or a certificate --> Caller
-//	Caller, request  --> authorize: Gate checks admins, then ACLs --> nil or *DeniedError
+//	Caller, request  --> authorize: Authorizer checks admins, then ACLs --> nil or *DeniedError
 //	Caller, amount   --> throttle: Quotas                         --> a delay or *QuotaExceededError
 //
 // Users, ACLs and the switch that enables authorization are part of the cluster metadata
@@ -12,9 +12,9 @@
 // within 30 seconds, whatever fails.
 //
 // A caller without credentials is anonymous, and ACLs for User:* apply to it. If the cluster
-// requires authentication, the Gate rejects anonymous callers whatever the ACLs allow.
+// requires authentication, the Authorizer rejects anonymous callers whatever the ACLs allow.
 //
-// Admins are listed in each node's configuration and need no ACL. [Gate.LocksOut] detects a change
+// Admins are listed in each node's configuration and need no ACL. [Authorizer.LocksOut] detects a change
 // that would leave no administrator who can log in. Other nodes of the cluster are callers too.
 // They present a certificate bound to their node ID, and act on behalf of the callers whose
 // requests they forward.

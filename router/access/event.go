@@ -23,7 +23,7 @@ const (
 // Event is an audit log entry. It never contains secrets or record contents.
 type Event struct {
 	Who      Caller // the principal and host that made the request
-	Groups   string // the groups of Who that have an effect, separated by commas; Gate.Note sets them
+	Groups   string // the groups of Who that have an effect, separated by commas; Authorizer.Note sets them
 	Act      string // description of the audited action
 	Decision Decision
 	Why      error // the reason for a refusal or a failure
@@ -44,7 +44,7 @@ func isAdminOperation(op acl.Operation) bool {
 }
 
 // Note writes an event to the audit log, through the Config.Noted callback. Use it for events that
-// the Gate does not see, such as a failed login.
+// the Authorizer does not see, such as a failed login.
 func (g *Authorizer) Note(e Event) {
 	if g.Audits() {
 		if e.Act != "log in" { // the user name of a failed login is only a claim
@@ -54,14 +54,14 @@ func (g *Authorizer) Note(e Event) {
 	}
 }
 
-// Audits reports whether the Gate has an audit log.
+// Audits reports whether the Authorizer has an audit log.
 func (g *Authorizer) Audits() bool { return g != nil && g.cfg.Noted != nil }
 
 type denialHandlerContextKey struct{}
 
-// ContextWithDenialHandler returns a context in which the Gate does not write denials to the audit
+// ContextWithDenialHandler returns a context in which the Authorizer does not write denials to the audit
 // log, but passes them to the handle callback. This lets the caller add details, such as the denied
-// action. The caller must then write the event with Gate.Note.
+// action. The caller must then write the event with Authorizer.Note.
 func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Event)) context.Context {
 	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
 }

@@ -13,7 +13,7 @@ import (
 // Such data can come from this node, or from a leader that learned of the new version earlier. The
 // steps are:
 //
-//  1. The Close function stops older builds from opening the store or connecting to this node.
+//  1. BlockOlderBuilds stops older builds from opening the store or connecting to this node.
 //  2. The batch is committed together with the store's new format number.
 //  3. Version starts to return the new version.
 type VersionGate struct {
@@ -24,7 +24,7 @@ type VersionGate struct {
 	version atomic.Uint32
 }
 
-// NewVersionGate returns a Gate for a store whose cluster version is v. The Gate calls
+// NewVersionGate returns a VersionGate for a store whose cluster version is v. The VersionGate calls
 // blockOlderBuilds before it raises the version, to prevent older builds from using this node.
 func NewVersionGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *VersionGate {
 	g := &VersionGate{BlockOlderBuilds: blockOlderBuilds}

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Config configures a Gate.
+// Config configures an Authorizer.
 type Config struct {
 	// Meta returns this node's copy of the cluster metadata.
 	Meta func() *metadata.State
@@ -40,7 +40,7 @@ type Authorizer struct {
 	adminCertificates []acl.DistinguishedName
 }
 
-// NewAuthorizer returns a Gate that uses cfg.
+// NewAuthorizer returns an Authorizer that uses cfg.
 func NewAuthorizer(cfg Config) *Authorizer {
 	g := &Authorizer{cfg: cfg}
 	for _, admin := range cfg.Admins {

@@ -25,8 +25,8 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 	return n.Version()
 }
 
-// newUpgradableFixture returns a fixture whose store is at cluster version 11, and the Gate
-// that holds that version. The Gate calls blockOlderBuilds before it raises the version.
+// newUpgradableFixture returns a fixture whose store is at cluster version 11, and the VersionGate
+// that holds that version. The VersionGate calls blockOlderBuilds before it raises the version.
 func newUpgradableFixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *VersionGate) {
 	t.Helper()
 	gate := NewVersionGate(raftcore.Version11, blockOlderBuilds)
