@@ -86,7 +86,8 @@ func reviewSettings(
 		case d.Name == topicsetting.MinCompactionLagMs && err == nil && number == math.MaxInt64:
 			f.addNote(subject, text+" suspends compaction, and is copied; mrctl mirror back leaves this value",
 				"restore the settings with the command that mrctl mirror back printed, or use the broker's default: "+
-					usertext.Command("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
+					usertext.Command(
+						"kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
 						strings.TrimPrefix(subject, "topic "), d.Name))
 		case topicsetting.IsCustomStrategy(d.Name, *d.Value):
 			f.addNote(subject, text+" is not supported, so the copy uses TopicNameStrategy",

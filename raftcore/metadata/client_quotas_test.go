@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func setRequestQuotas(percentage float64, entities ...quotaspec.Entity) *metav1.ChangeAccess {
+func setRequestQuotas(percentage float64, entities ...accessspec.Entity) *metav1.ChangeAccess {
 	c := new(metav1.ChangeAccess)
 	for _, e := range entities {
 		c.ClientQuotas = append(c.ClientQuotas,

@@ -85,12 +85,12 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 
 	if v, behind := w.machine.State().SupportedByAll(); v != raftcore.Version2 ||
 		!slices.Equal(behind, []raftcore.NodeID{2}) {
-		t.Fatalf("KnownByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
+		t.Fatalf("SupportedByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
 	}
 
 	w.mustApplyCommand(registerNodeWithVersionCmd(2, raftcore.Version3))
 	if v, behind := w.machine.State().SupportedByAll(); v != raftcore.Version3 || behind != nil {
-		t.Fatalf("KnownByAll() after upgrading node 2 = version %d, outdated nodes %v, want 3 and none", v, behind)
+		t.Fatalf("SupportedByAll() after upgrading node 2 = version %d, outdated nodes %v, want 3 and none", v, behind)
 	}
 
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))

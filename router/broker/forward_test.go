@@ -76,7 +76,7 @@ func TestRouteNamesLeaderToKafkaClient(t *testing.T) {
 
 		got := request.ClassifyError(err, f.table.Meta).Metadata
 		if got["leader_id"] != "2" || got["leader_addr"] != "node2" {
-			t.Errorf("Led() returned the error metadata %v, want the ID and address of node 2", got)
+			t.Errorf("LeaderPartition() returned the error metadata %v, want the ID and address of node 2", got)
 		}
 	})
 }

@@ -18,13 +18,13 @@ type peerFailureFixture struct {
 	*coreFixture
 	routerActor           *Router
 	routerPID             *actor.PID
-	replicaStatusBoard    *actors.PublishedStatus
+	replicaStatus         *actors.PublishedStatus
 	messagesSentToReplica []any
 }
 
 func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	t.Helper()
-	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatusBoard: &actors.PublishedStatus{}}
+	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatus: &actors.PublishedStatus{}}
 	w.addSecondNode(t)
 	opts := []actor.PropsOption{actor.WithDispatcher(w)}
 	root := w.core.system.Root
@@ -40,8 +40,8 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	w.routerActor = newRouter(w.core.cfg)
 	w.routerActor.meta = w.core.Table().Meta
 	w.routerActor.clockActor = sink
-	w.replicaStatusBoard.Changes = w.routerActor.replicaStatusCache.statusChanges
-	w.routerActor.registerReplica(&ReplicaHandle{Group: 7, PID: replica, Status: w.replicaStatusBoard})
+	w.replicaStatus.Changes = w.routerActor.replicaStatusCache.statusChanges
+	w.routerActor.registerReplica(&ReplicaHandle{Group: 7, PID: replica, Status: w.replicaStatus})
 	w.routerActor.cfg.Tables = NewTables()
 	w.routerActor.publishRoutingTable()
 	w.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -144,7 +144,7 @@ func TestPeerRestartNotifiesReplicas(t *testing.T) {
 func TestExitedNodeSuspectedDownOnNextTick(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	w.sendToRouter(newFrame(2, 1))
-	wantMessages(t, "no board yet", w.sendToRouter(&PeerProcessExited{2}))
+	wantMessages(t, "no status yet", w.sendToRouter(&PeerProcessExited{2}))
 	wantMessages(t, "the next tick", w.sendToRouter(&actors.ClockTick{}), &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) {
 		t.Error("isPresumedDown(2) after its process exited = false, want true")

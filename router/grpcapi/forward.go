@@ -36,7 +36,7 @@ type Forwarder struct {
 	conns *connPool
 }
 
-// NewForwarder returns the Forwarder for a broker and for NewAdapter. The Logger, Gate and Passwords of
+// NewForwarder returns the Forwarder for a broker and for NewAdapter. The Logger, Authorizer and Passwords of
 // cfg are required.
 func NewForwarder(cfg Config) *Forwarder { return &Forwarder{cfg: &cfg, conns: newConnPool(&cfg)} }
 

@@ -156,7 +156,7 @@ func (sc *latencyScenario) startReader(n *node, offset raftcore.Offset) (isRead 
 	}
 
 	replica, _ := n.routerCore.Table().Replica(sc.group)
-	w := &recordWatcher{board: replica.Status, offset: offset, mustCheck: true}
+	w := &recordWatcher{published: replica.Status, offset: offset, mustCheck: true}
 	w.watch.Watcher = w
 	w.isRecordReadable()
 	return w.isRecordReadable
@@ -169,7 +169,7 @@ func (s *storedProposalResult) OnProposalResult(r actors.ProposeResult) { s.resu
 
 // recordWatcher checks for a record only when its watch has ended.
 type recordWatcher struct {
-	board                 *actors.PublishedStatus
+	published             *actors.PublishedStatus
 	watch                 actors.Watch
 	offset                raftcore.Offset
 	mustCheck, isReadable bool
@@ -181,12 +181,12 @@ func (w *recordWatcher) ReplicaChanged(visible bool) { w.mustCheck = w.mustCheck
 func (w *recordWatcher) isRecordReadable() bool {
 	if w.mustCheck && !w.isReadable {
 		w.mustCheck = false
-		w.board.Watch(&w.watch)
-		w.isReadable = w.board.StoredBounds().HighWatermark > w.offset
+		w.published.Watch(&w.watch)
+		w.isReadable = w.published.StoredBounds().HighWatermark > w.offset
 	}
 
 	if w.isReadable {
-		w.board.Unwatch(&w.watch)
+		w.published.Unwatch(&w.watch)
 	}
 	return w.isReadable
 }

@@ -126,8 +126,8 @@ func (u *bucketUser) maintain() error {
 const metadataBacklogEntriesMax = 16
 
 func hasMetadataBacklog(core *dispatch.Core) bool {
-	board := publishedStatusOf(core, raftcore.MetadataGroup)
-	return board == nil || board.Load().Last > board.Load().Applied+metadataBacklogEntriesMax
+	published := publishedStatusOf(core, raftcore.MetadataGroup)
+	return published == nil || published.Load().Last > published.Load().Applied+metadataBacklogEntriesMax
 }
 
 func (u *bucketUser) propose(c *metav1.Command) {

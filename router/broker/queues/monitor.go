@@ -59,9 +59,9 @@ func (r *report) isAtRest(t *target) bool {
 
 // addAppends brings the counts of a backlog at rest up to date without a request to the replica. It
 // reports whether that was possible.
-func (r *report) addAppends(board *actors.PublishedStatus) bool {
-	c, log := r.counts, board.StoredBounds()
-	if r.probed.offset != c.GetStartOffset() || c.GetWaiting() == 0 || c.GetTerm() != board.Load().Term ||
+func (r *report) addAppends(published *actors.PublishedStatus) bool {
+	c, log := r.counts, published.StoredBounds()
+	if r.probed.offset != c.GetStartOffset() || c.GetWaiting() == 0 || c.GetTerm() != published.Load().Term ||
 		int64(log.LogStart) != c.GetLogStart() || time.Since(r.describedAt) > describeIntervalMax {
 		return false
 	}

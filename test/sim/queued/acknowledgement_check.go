@@ -30,8 +30,8 @@ func (a *acknowledgement) recordArrival() {
 
 // currentTerm returns the highest possible term if the node has just removed the replica.
 func (a *acknowledgement) currentTerm() uint64 {
-	if board := a.node.PublishedStatus(a.group); board != nil {
-		return board.Load().Term
+	if published := a.node.PublishedStatus(a.group); published != nil {
+		return published.Load().Term
 	}
 	return math.MaxUint64
 }

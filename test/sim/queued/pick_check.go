@@ -60,13 +60,13 @@ func (c *pickCheck) run(request *share.Reserve, res *share.Reservation) {
 }
 
 func (r replica) readableEnd() raftcore.Offset {
-	switch board := r.node.PublishedStatus(r.group); {
-	case board == nil:
+	switch published := r.node.PublishedStatus(r.group); {
+	case published == nil:
 		return 0
 	case r.subscription.Settings.ReadCommitted:
-		return board.StoredBounds().LastStable
+		return published.StoredBounds().LastStable
 	default:
-		return board.StoredBounds().HighWatermark
+		return published.StoredBounds().HighWatermark
 	}
 }
 

@@ -30,16 +30,16 @@ func (w *Workload) checkWakeupsLoop() {
 func (r replica) startWaiter() {
 	// A jump of the clock can end a delay early. At the limit of locks, an accept makes room for
 	// another lock immediately, but notifies only after its commit.
-	board := r.node.PublishedStatus(r.group)
-	if board == nil || r.ClockErrorMillis() > 0 || r.subscription.Settings.LocksMax < int64(len(r.records)) {
+	published := r.node.PublishedStatus(r.group)
+	if published == nil || r.ClockErrorMillis() > 0 || r.subscription.Settings.LocksMax < int64(len(r.records)) {
 		return
 	}
 
-	w := &waiter{replica: r, status: board, firstRangesMax: r.currentRangesMax()}
+	w := &waiter{replica: r, status: published, firstRangesMax: r.currentRangesMax()}
 	w.records.Watcher = w
 	w.locks.Watcher = w
-	board.Watch(&w.records)
-	board.WatchShareGroups(&w.locks)
+	published.Watch(&w.records)
+	published.WatchShareGroups(&w.locks)
 	w.probe()
 }
 

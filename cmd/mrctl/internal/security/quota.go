@@ -217,7 +217,7 @@ type quotaRow struct {
 	Limits   map[string]float64 `json:"limits"`
 }
 
-func printQuotas(o *cli.Options, cmd *cobra.Command, table accessspec.QuotaTable, entities ...quotaspec.Entity) error {
+func printQuotas(o *cli.Options, cmd *cobra.Command, table accessspec.QuotaTable, entities ...accessspec.Entity) error {
 	rows := []quotaRow{}
 	for _, e := range entities {
 		user, clientID := e.Names()
