@@ -160,7 +160,7 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 		bytes.Equal(rec.GetBootId(), r.self.BootID) &&
 		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer &&
 		rec.GetRack() == r.cfg.Rack &&
-		rec.GetRules() == uint32(raftcore.LatestSupportedVersion)
+		rec.GetSupportedVersion() == uint32(raftcore.LatestSupportedVersion)
 
 	// Until the cluster version is raised, a leader may drop the other fields.
 	return isIdentified && (m.Version() < raftcore.OldestRunningVersion || r.areCapabilitiesRegistered(rec))

@@ -21,8 +21,8 @@ const (
 	electionTicksMin    = 10       // shortest election timeout; one tick is one heartbeat interval
 )
 
-// An entry with more than OrdinaryEntryBytesMax is large. It holds one record batch, exists only with
-// FeatureLargeBatches, and has queues and memory budgets of its own, so that others do not wait for it.
+// An entry with more than OrdinaryEntryBytesMax is large. It holds one record batch, and has
+// queues and memory budgets of its own, so that others do not wait for it.
 const (
 	OrdinaryEntryBytesMax = 9 << 20
 	LargeEntryBytesMax    = 65 << 20

@@ -40,7 +40,7 @@ const (
 type Feature Version
 
 // The features, by cluster version. Assign a new feature to the newest cluster version that is not
-// yet released.
+// yet released. Delete a feature once nothing checks for it.
 const (
 	// FeatureStoredClusterVersion stores the cluster version in log entries, state machines and the
 	// data directory.
@@ -103,13 +103,6 @@ const (
 	// batch with a sequence number other than 0. The batch must be marked as the producer's oldest
 	// unacknowledged batch (see partition.AppendOptions).
 	FeatureNonzeroFirstSequence = Feature(Version8)
-	// FeatureEntryRepair lets a node send log entries to replicas whose own copies are corrupt. The
-	// feature changes no stored format, so a node that supports it sends the entries even before
-	// the cluster version is raised.
-	FeatureEntryRepair = Feature(Version8)
-	// FeatureSavedStartupSettings lets a node save its most recent startup settings in its data
-	// directory.
-	FeatureSavedStartupSettings = Feature(Version8)
 	// FeatureExtendedTopicSettings allows the Kafka topic settings and values that an earlier build
 	// would reject or ignore, such as compression.type and the timestamp settings.
 	FeatureExtendedTopicSettings = Feature(Version8)
@@ -130,34 +123,17 @@ const (
 	// over racks. It also adds pinned partitions, which an operator has placed and which those
 	// moves skip.
 	FeatureRebalancing = Feature(Version8)
-	// FeatureFollowerFetch lets a leader redirect a Kafka consumer to a follower in the consumer's
-	// rack. An earlier build would reject the consumer's Fetch requests.
-	FeatureFollowerFetch = Feature(Version8)
 
-	// FeatureEarlyTruncation lets a replica truncate its Raft log past entries with uncompacted
-	// records, which stay in the store. An earlier build reads those entries, but never deletes
-	// them.
-	FeatureEarlyTruncation = Feature(Version9)
 	// FeatureFullRemovalCheck makes the metadata state machine reject the removal of a node that a
 	// coordinator, or the unfinished move of a deleted topic, still needs. An earlier build would
 	// remove the node.
 	FeatureFullRemovalCheck = Feature(Version9)
-	// FeatureReplaceWithoutCopy lets the controller replace a replica whose disk has no room for a
-	// snapshot. The node deletes the old replica's data before it receives the new data.
-	FeatureReplaceWithoutCopy = Feature(Version9)
 	// FeatureReplicaAssignment lets a client choose the nodes of new partitions. An earlier build
 	// would place the partitions on other nodes.
 	FeatureReplicaAssignment = Feature(Version9)
 	// FeatureCommandEnvelope stores a partition's commands in a typed envelope (see
 	// partition.Command). An earlier build would reject them as invalid record batches.
 	FeatureCommandEnvelope = Feature(Version9)
-	// FeatureCommitUpdatesOnRequest lets a leader send a new commit index only to the followers that
-	// ask for it. A follower on an earlier build never asks, so its readers would wait for the next
-	// heartbeat.
-	FeatureCommitUpdatesOnRequest = Feature(Version9)
-	// FeatureConditionalAppend lets an append require a high watermark. An earlier build would store
-	// the batch at any offset.
-	FeatureConditionalAppend = Feature(Version9)
 	// FeatureMirror adds read-only topics that follow another cluster, the command that skips offsets,
 	// and copied offset commits.
 	FeatureMirror = Feature(Version9)
@@ -180,18 +156,6 @@ const (
 	// FeatureSubjectACLs allows ACLs on the subjects of the schema registry. An earlier build rejects
 	// that resource type.
 	FeatureSubjectACLs = Feature(Version10)
-	// FeatureLargeBatches lets a topic accept batches of over 8 MiB. An earlier build can neither
-	// receive nor decompress them.
-	FeatureLargeBatches = Feature(Version10)
-	// FeatureMessageNumbering lets the schema registry store Protobuf text whose map entries do not
-	// count in message indexes. An earlier build would count them.
-	FeatureMessageNumbering = Feature(Version10)
-	// FeatureDeleteRecordsCall adds the gRPC call DeleteRecords. A partition leader of an earlier build
-	// does not know it.
-	FeatureDeleteRecordsCall = Feature(Version10)
-	// FeatureQueueControl adds to queues: pausing, chosen delays, failure reasons, locks that survive a
-	// leadership transfer, and topics that only Kafka consumers read.
-	FeatureQueueControl = Feature(Version10)
 	// FeatureFiveCoordinatorReplicas gives the coordinators five replicas while a topic has more than
 	// three. The controller of an earlier build would remove the additional replicas.
 	FeatureFiveCoordinatorReplicas = Feature(Version10)
@@ -201,12 +165,6 @@ const (
 	// FeatureTieredStorage moves a partition's old records to a bucket. An earlier build would not
 	// find them.
 	FeatureTieredStorage = Feature(Version10)
-	// FeatureListenerNames matches the Kafka listeners of different nodes by name. An earlier build
-	// matches them by position.
-	FeatureListenerNames = Feature(Version10)
-	// FeatureDeletedTopicRecovery lets a disaster recovery include deleted topics. An earlier build would
-	// ignore that part of the command.
-	FeatureDeletedTopicRecovery = Feature(Version10)
 
 	// FeatureDemotion stores which nodes should lead no Raft group. An earlier build would keep
 	// giving them leaderships.
@@ -224,17 +182,6 @@ const (
 	// FeatureTopicSpreading places and moves replicas so that each topic is even. An earlier build
 	// would place new partitions on other nodes.
 	FeatureTopicSpreading = Feature(Version11)
-	// FeatureLeaderPreference keeps leaders in preferred racks. An earlier build would move them away.
-	FeatureLeaderPreference = Feature(Version11)
-	// FeatureTransferReasons sends the reason for a leadership transfer to the other voters. An earlier
-	// build does not know that message.
-	FeatureTransferReasons = Feature(Version11)
-	// FeatureCappedMinInsync allows a min.insync.replicas above the replication factor. An earlier build
-	// would reject every change of such a topic.
-	FeatureCappedMinInsync = Feature(Version11)
-	// FeatureSchemaValidation adds the topic settings for schema validation. An earlier build would
-	// accept invalid records as a leader.
-	FeatureSchemaValidation = Feature(Version11)
 	// FeatureGroupPrincipals adds ACLs for groups, and groups to users. An earlier build would ignore a
 	// group's deny ACL.
 	FeatureGroupPrincipals = Feature(Version11)
@@ -244,12 +191,6 @@ const (
 	// FeatureSegmentReuse keeps deleted journal segments as spare files. An earlier build would refuse a
 	// directory that has one.
 	FeatureSegmentReuse = Feature(Version11)
-	// FeatureRemoteStorageMove changes the location of tiered storage. An earlier build cannot check the
-	// objects in the new location.
-	FeatureRemoteStorageMove = Feature(Version11)
-	// FeatureTieringDefaults adds the cluster-wide defaults that tier new topics. An earlier build would
-	// create the topics without them.
-	FeatureTieringDefaults = Feature(Version11)
 	// FeatureOffsetsTopic adds the topic __consumer_offsets that the nodes write. An earlier build would
 	// not create it.
 	FeatureOffsetsTopic = Feature(Version11)

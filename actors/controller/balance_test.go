@@ -19,11 +19,11 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	groups := r.createTopic("t", 48, 3)
 	r.applyMetadataCommand(&metav1.Command{
 		Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-			NodeId:      4,
-			StoreId:     "s4",
-			StartNumber: 1,
-			Rules:       uint32(raftcore.LatestSupportedVersion),
-			ClientAddr:  "node4:1",
+			NodeId:           4,
+			StoreId:          "s4",
+			StartNumber:      1,
+			SupportedVersion: uint32(raftcore.LatestSupportedVersion),
+			ClientAddr:       "node4:1",
 		}}},
 	})
 

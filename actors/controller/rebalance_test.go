@@ -39,9 +39,9 @@ func (r *testCluster) joinNodes(racks ...string) {
 	r.t.Helper()
 	for _, rack := range racks {
 		node := &metav1.Node{
-			StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))),
-			Rack:    rack,
-			Rules:   uint32(r.clusterVersion),
+			StoreId:          string(rune('A' + len(r.metadataStateMachine.State().Nodes()))),
+			Rack:             rack,
+			SupportedVersion: uint32(r.clusterVersion),
 		}
 
 		out := r.applyMetadataCommand(&metav1.Command{
@@ -119,11 +119,11 @@ func TestNodeChangeResetsRebalanceDelay(t *testing.T) {
 			r.applyMetadataCommand(&metav1.Command{
 				Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 					Node: &metav1.Node{
-						NodeId:      2,
-						StoreId:     "s1",
-						StartNumber: 2,
-						Rack:        "b",
-						Rules:       uint32(raftcore.Version8),
+						NodeId:           2,
+						StoreId:          "s1",
+						StartNumber:      2,
+						Rack:             "b",
+						SupportedVersion: uint32(raftcore.Version8),
 					}}},
 			})
 		},

@@ -12,8 +12,7 @@ import (
 )
 
 // exclusionMarkerFileName marks the data directory of a node that a disaster recovery has removed
-// from the cluster. A node refuses to start on such a directory. Older builds refuse it too,
-// because they reject unknown files.
+// from the cluster. A node refuses to start on such a directory.
 //
 // Without the marker, the removed nodes could restart while the recovered nodes are down, and form
 // a majority of the old cluster. They would then acknowledge records that the recovered cluster

@@ -39,7 +39,7 @@ func (s *State) SupportedByAll() (v raftcore.Version, outdatedNodes []raftcore.N
 }
 
 func maxSupportedClusterVersion(n *metav1.Node) raftcore.Version {
-	return max(raftcore.Version2, raftcore.Version(n.GetRules()))
+	return max(raftcore.Version2, raftcore.Version(n.GetSupportedVersion()))
 }
 
 // NewRaiseVersionCommand returns the command that raises the cluster version to v. From then on,

@@ -18,7 +18,7 @@ func raiseVersionCmd(v raftcore.Version, firstTopic uint64) []byte {
 }
 
 func registerNodeWithVersionCmd(node uint64, v raftcore.Version) []byte {
-	return registerNodeCmd(&metav1.Node{NodeId: node, StoreId: "s", StartNumber: 1, Rules: uint32(v)})
+	return registerNodeCmd(&metav1.Node{NodeId: node, StoreId: "s", StartNumber: 1, SupportedVersion: uint32(v)})
 }
 
 func checkCommandRejected(t *testing.T, w *fixture, command []byte, want error) {

@@ -40,7 +40,7 @@ type AppendOptions struct {
 	LogAppendTime bool
 
 	// IsConditional stores the batch only if the high watermark equals ExpectedOffset. An idempotent
-	// retry is still reported as a duplicate. The option requires raftcore.FeatureConditionalAppend.
+	// retry is still reported as a duplicate.
 	IsConditional bool
 
 	BaseOffset     raftcore.Offset // only with KeepOffsets

@@ -102,12 +102,12 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 	for id := uint64(1); id <= 3; id++ {
 		commands = append(commands, &metav1.Command{
 			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-				NodeId:      id,
-				StoreId:     fmt.Sprint("store-", id),
-				StartNumber: 1,
-				ClientAddr:  fmt.Sprint("c:", id),
-				PeerAddr:    fmt.Sprint("p:", id),
-				Rules:       uint32(raftcore.Version6),
+				NodeId:           id,
+				StoreId:          fmt.Sprint("store-", id),
+				StartNumber:      1,
+				ClientAddr:       fmt.Sprint("c:", id),
+				PeerAddr:         fmt.Sprint("p:", id),
+				SupportedVersion: uint32(raftcore.Version6),
 			}}},
 		})
 	}

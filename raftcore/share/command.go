@@ -22,7 +22,7 @@ const (
 	opLimitDead operation = 9  // drops the first dead ranges; only earlier releases propose it
 	opCapDelays operation = 10 // lowers all later retry times to RetryMillis; only in old logs
 
-	// These require raftcore.FeatureQueueControl.
+	// These exist since cluster version 10.
 	opCapSomeDelays operation = 11 // like opCapDelays, for at most cappedRangesMax ranges
 	opHandOver      operation = 12 // passes a lock to the next leader
 	opSkipAndCount  operation = 13 // like opSkip, but also counts retried, returned and delayed records

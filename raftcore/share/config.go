@@ -19,7 +19,7 @@ const (
 	ConfigDeadLetterContents = "errors.deadletterqueue.copy.record.enable"
 )
 
-// ConfigPaused stops all deliveries. It requires raftcore.FeatureQueueControl.
+// ConfigPaused stops all deliveries.
 const ConfigPaused = queuecontrol.PausedSetting
 
 const (

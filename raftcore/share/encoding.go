@@ -46,7 +46,7 @@ func (d *decoder) spanFrom(first raftcore.Offset) Span {
 
 func (d *decoder) isDone() bool { return !d.isMalformed && len(d.rest) == 0 }
 
-// These flags share a number with the Cause. They require raftcore.FeatureQueueControl.
+// These flags share a number with the Cause.
 const (
 	causeMask     = 3
 	scheduledFlag = 4

@@ -142,7 +142,7 @@ func (l *Log) FindDeadEntries(v View, entries RetainedEntries, withoutRecords []
 	p := &l.pendingDeletions
 	*p = pendingDeletions{nextIndex: entries.lastDeletable(l.appliedState.LastTruncated.Index) + 1}
 
-	// A build without raftcore.FeatureEarlyTruncation leaves entries behind in the truncated part
+	// A release before 0.4.0 has left entries behind in the truncated part
 	// of the log, if it runs on data that a later build has truncated early.
 	err := l.eachEntrySize(v, IndexRange{1, p.nextIndex}, func(e DeadEntry) {
 		if _, needed := slices.BinarySearch(entries.StillNeeded, e.Index); !needed {

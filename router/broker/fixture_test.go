@@ -167,7 +167,7 @@ func (f *fixture) createTopic() {
 	for id := uint64(1); id <= 3; id++ {
 		name := fmt.Sprint("node", id)
 		node := &metav1.Node{NodeId: id, StoreId: name, StartNumber: 1, ClientAddr: name, PeerAddr: name}
-		node.Rules = uint32(raftcore.Version11)
+		node.SupportedVersion = uint32(raftcore.Version11)
 		apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
 	}
 

@@ -28,12 +28,12 @@ func newClusterFixture(t *testing.T) *clusterFixture {
 		r.mustApplyMetadataCommand(&metav1.Command{
 			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 				Node: &metav1.Node{
-					Rules:       uint32(raftcore.OldestRunningVersion),
-					NodeId:      id,
-					StoreId:     fmt.Sprint("s", id),
-					StartNumber: 1,
-					ClientAddr:  "a",
-					PeerAddr:    "b",
+					SupportedVersion: uint32(raftcore.OldestRunningVersion),
+					NodeId:           id,
+					StoreId:          fmt.Sprint("s", id),
+					StartNumber:      1,
+					ClientAddr:       "a",
+					PeerAddr:         "b",
 				}}},
 		})
 	}

@@ -535,5 +535,5 @@ func newRegisteredNode(id uint64) *metav1.Node {
 }
 
 func newJoiningNode(storeID string) *metav1.Node {
-	return &metav1.Node{StoreId: storeID, Rules: uint32(raftcore.OldestRunningVersion)}
+	return &metav1.Node{StoreId: storeID, SupportedVersion: uint32(raftcore.OldestRunningVersion)}
 }

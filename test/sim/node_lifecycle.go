@@ -93,11 +93,11 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 
 		sim.proposeMetadata(nil,
 			&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
-				StoreId:    storeID,
-				Rack:       sim.rebalanceDriver.rackOf(id),
-				ClientAddr: fmt.Sprintf("node-%d:1", id),
-				PeerAddr:   lc.peerAddrOf(id),
-				Rules:      uint32(raftcore.LatestSupportedVersion),
+				StoreId:          storeID,
+				Rack:             sim.rebalanceDriver.rackOf(id),
+				ClientAddr:       fmt.Sprintf("node-%d:1", id),
+				PeerAddr:         lc.peerAddrOf(id),
+				SupportedVersion: uint32(raftcore.LatestSupportedVersion),
 			}}}}, func(res actors.ProposeResult) {
 				if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
 					lc.onJoined(storeID, n.GetNodeId())

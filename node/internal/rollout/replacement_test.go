@@ -46,7 +46,7 @@ func (f *metadataFixture) register(id uint64, peerAddr string, supports raftcore
 	f.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{
 			NodeId: id, StoreId: fmt.Sprint("s", id), StartNumber: 1,
-			ClientAddr: fmt.Sprintf("node%d:1", id), PeerAddr: peerAddr, Rules: uint32(supports),
+			ClientAddr: fmt.Sprintf("node%d:1", id), PeerAddr: peerAddr, SupportedVersion: uint32(supports),
 		},
 	}}})
 }

@@ -34,15 +34,15 @@ func (s *NodeAdmin) RegisterNode(
 	defer endCall()
 
 	node := &metav1.Node{
-		NodeId:      req.GetNodeId(),
-		StoreId:     req.GetStoreId(),
-		StartNumber: req.GetStartNumber(),
-		ClientAddr:  req.GetClientAddr(),
-		PeerAddr:    req.GetPeerAddr(),
-		Rack:        req.GetRack(),
-		BootId:      req.GetBootId(),
-		Rules:       req.GetRules(),
-		KafkaAddrs:  req.GetKafkaAddrs(),
+		NodeId:           req.GetNodeId(),
+		StoreId:          req.GetStoreId(),
+		StartNumber:      req.GetStartNumber(),
+		ClientAddr:       req.GetClientAddr(),
+		PeerAddr:         req.GetPeerAddr(),
+		Rack:             req.GetRack(),
+		BootId:           req.GetBootId(),
+		SupportedVersion: req.GetRules(),
+		KafkaAddrs:       req.GetKafkaAddrs(),
 
 		BatchBytesMax: req.GetBatchBytesMax(),
 		RemoteStorage: req.GetRemoteStorage(),
@@ -154,11 +154,11 @@ func (s *NodeAdmin) JoinNode(
 
 func nodeFromJoinRequest(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 	return &metav1.Node{
-		StoreId:    req.GetStoreId(),
-		ClientAddr: req.GetClientAddr(),
-		PeerAddr:   req.GetPeerAddr(),
-		Rack:       req.GetRack(),
-		Rules:      req.GetRules(),
+		StoreId:          req.GetStoreId(),
+		ClientAddr:       req.GetClientAddr(),
+		PeerAddr:         req.GetPeerAddr(),
+		Rack:             req.GetRack(),
+		SupportedVersion: req.GetRules(),
 	}
 }
 

@@ -24,7 +24,8 @@ func TestHealthNotesTooFewMetadataVoters(t *testing.T) {
 
 	nodes := []raftcore.NodeID{1, 2, 3, 4, 5}
 	for _, id := range nodes {
-		node := &metav1.Node{NodeId: uint64(id), StoreId: fmt.Sprint(id), StartNumber: 1, Rules: uint32(entry.Version)}
+		node := &metav1.Node{NodeId: uint64(id), StoreId: fmt.Sprint(id), StartNumber: 1,
+			SupportedVersion: uint32(entry.Version)}
 		add(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
 	}
 	add(&metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{

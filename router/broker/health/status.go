@@ -68,7 +68,7 @@ func (c *ClusterView) nodeInfo(n *metav1.Node, replicaCounts map[raftcore.NodeID
 		Replicas:   uint32(len(resp.GetReplicas())),
 		Draining:   n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
 		Demoted:    slices.Contains(c.meta.DemotedNodes(), raftcore.NodeID(n.GetNodeId())),
-		Version:    max(n.GetRules(), uint32(raftcore.Version2)),
+		Version:    max(n.GetSupportedVersion(), uint32(raftcore.Version2)),
 	}
 
 	if !alive {

@@ -77,7 +77,7 @@ func (f *Fixture) initMetadata(nodes int) {
 	for id := range uint64(nodes) {
 		name := fmt.Sprint("node", id+1)
 		node := &metav1.Node{NodeId: id + 1, StoreId: name, StartNumber: 1, ClientAddr: name, PeerAddr: name,
-			Rules: version}
+			SupportedVersion: version}
 		f.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
 	}
 }

@@ -5003,7 +5003,7 @@ type Node struct {
 	// Random ID that the node generated at its latest registered start. Empty if unknown.
 	BootId []byte `protobuf:"bytes,8,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// Highest cluster version that the node supports. 2 for builds that predate cluster versions.
-	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
+	SupportedVersion uint32 `protobuf:"varint,9,opt,name=supported_version,json=supportedVersion,proto3" json:"supported_version,omitempty"`
 	// Addresses on which the node serves Kafka clients, as host:port. A client receives every node's
 	// address for the listener with the same name or, without names, at the same position.
 	KafkaAddrs []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
@@ -5113,9 +5113,9 @@ func (x *Node) GetBootId() []byte {
 	return nil
 }
 
-func (x *Node) GetRules() uint32 {
+func (x *Node) GetSupportedVersion() uint32 {
 	if x != nil {
-		return x.Rules
+		return x.SupportedVersion
 	}
 	return 0
 }
@@ -6543,7 +6543,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
-	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xf4\x04\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\x8b\x05\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -6553,8 +6553,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\tpeer_addr\x18\x05 \x01(\tR\bpeerAddr\x12\x12\n" +
 	"\x04rack\x18\x06 \x01(\tR\x04rack\x122\n" +
 	"\x05state\x18\a \x01(\x0e2\x1c.multiraft.meta.v1.NodeStateR\x05state\x12\x17\n" +
-	"\aboot_id\x18\b \x01(\fR\x06bootId\x12\x14\n" +
-	"\x05rules\x18\t \x01(\rR\x05rules\x12\x1f\n" +
+	"\aboot_id\x18\b \x01(\fR\x06bootId\x12+\n" +
+	"\x11supported_version\x18\t \x01(\rR\x10supportedVersion\x12\x1f\n" +
 	"\vkafka_addrs\x18\n" +
 	" \x03(\tR\n" +
 	"kafkaAddrs\x12&\n" +

@@ -1078,7 +1078,7 @@ type InstallSnapshotRequest struct {
 	// ID that distinguishes the snapshots that a node has sent since it last started. 0 means that
 	// the snapshot cannot be resumed.
 	SnapshotId uint64 `protobuf:"varint,11,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
-	// Size of the whole snapshot in the sender's store, in bytes. Older builds send 0.
+	// Size of the whole snapshot in the sender's store, in bytes.
 	StoredBytes uint64 `protobuf:"varint,12,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	// True if the Raft group cannot commit entries until the recipient has the snapshot.
 	NeededForQuorum bool `protobuf:"varint,13,opt,name=needed_for_quorum,json=neededForQuorum,proto3" json:"needed_for_quorum,omitempty"`
@@ -1441,8 +1441,7 @@ type Handshake struct {
 	// Highest cluster version that the sender's build supports, or 0 for builds that predate cluster
 	// versions. The recipient rejects the handshake if it has stored data of a later version.
 	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	// Interval at which the sender pings on the streams that it serves. Older builds send 0, and
-	// neither send nor receive pings.
+	// Interval at which the sender pings on the streams that it serves.
 	PingIntervalMs uint32 `protobuf:"varint,6,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2056,7 +2055,7 @@ type NodeReport struct {
 	// list.
 	FailedCount uint32 `protobuf:"varint,10,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
 	// Replicas on the node that have corrupt data but have not been stopped permanently. If there are
-	// more than 1000, successive reports rotate through them. Older builds ignore this field.
+	// more than 1000, successive reports rotate through them.
 	Corrupt []*CorruptReplica `protobuf:"bytes,11,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
 	// Total number of corrupt replicas on the node. 0 means that NodeReport.corrupt is the complete
 	// list.
@@ -2064,7 +2063,7 @@ type NodeReport struct {
 	// True if the cluster has a bucket, but the node has none, or its latest check of the bucket has
 	// failed. Since cluster version 10.
 	LacksRemoteStorage bool `protobuf:"varint,13,opt,name=lacks_remote_storage,json=lacksRemoteStorage,proto3" json:"lacks_remote_storage,omitempty"`
-	// The peers whose links are busy, or have a noticeable delay or packet loss. Older builds report none.
+	// The peers whose links are busy, or have a noticeable delay or packet loss.
 	Delays        []*PeerDelay `protobuf:"bytes,14,rep,name=delays,proto3" json:"delays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2418,15 +2417,15 @@ type LedGroup struct {
 	TargetId uint64 `protobuf:"varint,6,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	// Human-readable description of what the membership change is waiting for, or empty.
 	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
-	// Size of the leader's stored records in bytes. Older builds report 0.
+	// Size of the leader's stored records in bytes.
 	Bytes uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Estimated disk space that a new replica needs, in bytes. Older builds report 0.
+	// Estimated disk space that a new replica needs, in bytes.
 	ReplicaBytes uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
 	// Members that have refused their snapshots for lack of disk space.
 	SnapshotRefusals []*SnapshotRefusal `protobuf:"bytes,30,rep,name=snapshot_refusals,json=snapshotRefusals,proto3" json:"snapshot_refusals,omitempty"`
 	// Members that respond, and that are receiving a snapshot or catching up after one.
 	Copies []*ReplicaCopy `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
-	// True if workers hold records of a queue. Older builds report false.
+	// True if workers hold records of a queue.
 	HasLockedJobs bool `protobuf:"varint,33,opt,name=has_locked_jobs,json=hasLockedJobs,proto3" json:"has_locked_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3042,20 +3041,18 @@ type Control struct {
 	TimeMs int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Request number chosen by the requesting node, for KIND_ASK_METADATA and KIND_METADATA.
 	Question uint64 `protobuf:"varint,60,opt,name=question,proto3" json:"question,omitempty"`
-	// True if the sender supports KIND_ASK_METADATA, which older builds do not. Set in KIND_ALIVE and
+	// Always true, because release 0.6.0 sends KIND_ASK_METADATA only to such nodes. Set in KIND_ALIVE and
 	// KIND_STOPPING.
 	Answers bool `protobuf:"varint,61,opt,name=answers,proto3" json:"answers,omitempty"`
 	// Disk space on the sender that compaction may use, in bytes. Set in KIND_ALIVE and
-	// KIND_STOPPING. Absent if the sender runs an older build or has not measured its disk.
+	// KIND_STOPPING. Absent if the sender has not measured its disk.
 	CompactionRoomBytes *uint64 `protobuf:"varint,62,opt,name=compaction_room_bytes,json=compactionRoomBytes,proto3,oneof" json:"compaction_room_bytes,omitempty"`
-	// Nodes whose voting replicas are not in sync with the leader, for KIND_LEADS. Older builds
-	// neither set nor read it.
+	// Nodes whose voting replicas are not in sync with the leader, for KIND_LEADS.
 	OutOfSyncNodes []uint64 `protobuf:"varint,70,rep,packed,name=out_of_sync_nodes,json=outOfSyncNodes,proto3" json:"out_of_sync_nodes,omitempty"`
 	// True if the sender cannot confirm its ACLs, and so refuses clients or soon will. Set in
-	// KIND_ALIVE and KIND_STOPPING. Older builds neither set nor read it.
+	// KIND_ALIVE and KIND_STOPPING.
 	AclsUnconfirmed bool `protobuf:"varint,71,opt,name=acls_unconfirmed,json=aclsUnconfirmed,proto3" json:"acls_unconfirmed,omitempty"`
-	// A number from package raftcore/leadership, for KIND_TRANSFER and KIND_TRANSFERRING. Older builds
-	// neither set nor read it.
+	// A number from package raftcore/leadership, for KIND_TRANSFER and KIND_TRANSFERRING.
 	TransferReason uint32 `protobuf:"varint,72,opt,name=transfer_reason,json=transferReason,proto3" json:"transfer_reason,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
