@@ -23,7 +23,7 @@ func TestReplicaLimitFollowsSmallestNode(t *testing.T) {
 	for id, replicas := range map[raftcore.NodeID]uint64{1: 1000, 2: 10} {
 		known, _ := w.machine.State().Node(id)
 		n := proto.CloneOf(known)
-		n.Rules, n.ReplicasMax = uint32(raftcore.LatestSupportedVersion), replicas
+		n.SupportedVersion, n.ReplicasMax = uint32(raftcore.LatestSupportedVersion), replicas
 		w.mustApplyCommand(registerNodeCmd(n))
 	}
 
