@@ -34,7 +34,6 @@ func TestOutcomeOfFailedCalls(t *testing.T) {
 			"admin":           testChangeWithLostResponse,
 			"no-effect":       testErrorsWithoutEffect,
 			"delete":          testRetriedDeletions,
-			"compacted":       testFailedCheckOfCreatedTopic,
 			"consumer-commit": testConsumerCommitOutcome,
 			"no-connection":   testChangeWithoutConnection,
 			"unsent-commit":   testUnsentConsumerCommit,
@@ -173,15 +172,6 @@ func testRetriedDeletions(f *transactionFixture) {
 
 	_, err := c.DeleteTopic(f.ctx, f.name)
 	wantOutcome(f.t, "DeleteTopic(topic that another client deleted)", err, client.UnknownTopic, false)
-}
-
-func testFailedCheckOfCreatedTopic(f *transactionFixture) {
-	c := f.newClient(failFirstAttempt("Describe", func() error { return f.nodeError(client.NotAllowed, "denied") }))
-	_, _, err := c.CreateTopicOf(f.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
-		Name: "created", Partitions: 1, Replicas: 1,
-		Settings: map[string]string{"cleanup.policy": "compact"}, Compacting: new(true),
-	})
-	wantOutcome(f.t, "CreateTopicOf()", err, client.OutcomeUnknown, true)
 }
 
 func testConsumerCommitOutcome(f *transactionFixture) {

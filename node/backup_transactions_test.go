@@ -279,8 +279,8 @@ func TestBackupTxnCorruptHistory(t *testing.T) {
 		file := f.historyFiles()[0]
 		content, err := os.ReadFile(file)
 		must(f, err)
-		changed := strings.ReplaceAll(string(content), `"high_watermark":1`, `"high_watermark":0`)
-		must(f, os.WriteFile(file, []byte(changed), 0o600))
+		content[len(content)/2] ^= 1
+		must(f, os.WriteFile(file, content, 0o600))
 
 		_, problems, err := backup.Verify(f.ctx, f.options.Dir, nil)
 		if err != nil || len(problems) != 1 {

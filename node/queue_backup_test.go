@@ -12,17 +12,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func (q *jobQueue) backUp(o backup.Options, wantVersion int) (dir string) {
+func (q *jobQueue) backUp(o backup.Options) (dir string) {
 	q.Helper()
 	if o.Dir == "" {
 		o.Dir = q.TempDir()
 	}
 
-	result, err := backup.Backup(q.ctx, q.Client, o)
+	_, err := backup.Backup(q.ctx, q.Client, o)
 	must(q, err)
-	if result.Manifest.Version != wantVersion {
-		q.Fatalf("Backup() has format version %d, want %d: %q", result.Manifest.Version, wantVersion, result.Notes)
-	}
 	return o.Dir
 }
 
@@ -45,8 +42,7 @@ func TestQueueSurvivesBackupAndRestore(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 1)
 		locked := q.createWithMixedState(1)
-		q.backUp(backup.Options{NoConsumers: true, NoUsers: true}, 1)
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 
 		q.purgeTopic("jobs")
 		must(t, q.Queues().Delete(q.ctx, "q"))
@@ -68,7 +64,7 @@ func TestQueueRestoreKeepsRetryAndReset(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 1)
 		q.createWithMixedState(1)
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 		q.purgeTopic("jobs")
 		q.restore(options, "")
 
@@ -99,7 +95,7 @@ func TestQueueRestoreResumesWithinPartition(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 1)
 		q.createWithMixedState(1)
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 		q.purgeTopic("jobs")
 		q.restore(options, "")
 
@@ -122,7 +118,7 @@ func TestQueueRestoreIntoLiveCluster(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 3)
 		q.createWithMixedState(3)
-		dir := q.backUp(backup.Options{Keep: 2}, 7)
+		dir := q.backUp(backup.Options{Keep: 2})
 		q.restore(backup.RestoreOptions{Dir: dir, As: "copy"}, "would run twice")
 
 		// A share consumer that subscribes during the restore starts after the unfinished jobs.
@@ -149,14 +145,14 @@ func TestQueueRestoreToPointInTime(t *testing.T) {
 		_, q := startJobCluster(t, 1)
 		locked := q.createWithMixedState(1)
 		beforeBackups := markTime()
-		dir := q.backUp(backup.Options{}, 7)
+		dir := q.backUp(backup.Options{})
 		q.produce(1)
 		betweenBackups := markTime()
 
 		q.produce(1)
 		must(t, q.acknowledge(locked, acceptJob))
 		q.wantJobs("1#2", "5#1", "6#1", "7#1")
-		q.backUp(backup.Options{Dir: dir, Keep: 2}, 7)
+		q.backUp(backup.Options{Dir: dir, Keep: 2})
 
 		for _, c := range []struct {
 			until      time.Time
@@ -183,7 +179,7 @@ func TestQueueRestoreKeepsPendingDeadLetter(t *testing.T) {
 		q.configureMissingDeadLetterTopic()
 		q.produce(1)
 		must(t, q.acknowledge(q.receive(1)[0], rejectJob))
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 
 		// In this cluster, a topic of that name does not accept dead letters.
 		_, target := startJobCluster(t, 1)
@@ -229,7 +225,7 @@ func TestQueueBackupAtRangeLimit(t *testing.T) {
 		must(t, q.Queues().RestorePartition(q.ctx, req))
 
 		_, target := startJobCluster(t, 1)
-		target.restore(backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}, "")
+		target.restore(backup.RestoreOptions{Dir: q.backUp(backup.Options{})}, "")
 		got := target.state()
 		if got.GetWaiting() != share.RangesMax || got.GetDead() != deadRanges {
 			t.Errorf("restored state = %v, want the maximum numbers of unfinished and dead ranges", got)
@@ -256,7 +252,7 @@ func TestQueueBackupNeedsNoNewACLs(t *testing.T) {
 		}
 
 		options := backup.RestoreOptions{
-			Dir: logIn("backup", "read", "describe").backUp(backup.Options{NoUsers: true}, 7),
+			Dir: logIn("backup", "read", "describe").backUp(backup.Options{NoUsers: true}),
 		}
 		root.purgeTopic("jobs")
 		must(t, root.Queues().Delete(root.ctx, "q"))

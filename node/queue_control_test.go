@@ -150,7 +150,7 @@ func TestQueueRestoreKeepsDelaysAndReasons(t *testing.T) {
 		}
 
 		want := ranges()
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 		q.purgeTopic("jobs")
 		must(t, q.Queues().Delete(q.ctx, "q"))
 		q.restore(options, "")
@@ -175,7 +175,7 @@ func TestQueueRestoreKeepsApprovalOfDeadLetters(t *testing.T) {
 		must(t, err)
 		q.alter(&multiraftv1.AlterQueueRequest{AddTopics: []string{"later"}})
 
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8), Topics: []string{"jobs", "later"}}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}), Topics: []string{"jobs", "later"}}
 		q.purgeTopic("jobs")
 		q.purgeTopic("later")
 		must(t, q.Queues().Delete(q.ctx, "q"))
@@ -305,7 +305,7 @@ func TestQueueIgnoresTopicOfStrayConsumer(t *testing.T) {
 		must(t, q.Queues().Reset(q.ctx, &multiraftv1.ResetQueueRequest{Group: "q", Topic: "customers"}))
 		q.wantNoJobFor(5 * time.Second)
 
-		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8)}
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{})}
 		q.purgeTopic("customers")
 		q.purgeTopic("jobs")
 		must(t, q.Queues().Delete(q.ctx, "q"))

@@ -78,7 +78,7 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 
 		// This command line has --password-file twice. runAsRoot adds the first, for root's login. The
 		// second, given here, holds the new user's password.
-		g.runAsRoot("user", "create", "shipping", "--write", "orders.eu", "--password-file", shipping)
+		g.runAsRoot("user", "create", "shipping", "--write", "orders.eu", "--new-password-file", shipping)
 		for _, tt := range []struct {
 			user, file string
 			code       int

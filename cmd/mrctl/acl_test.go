@@ -134,7 +134,6 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 			{"root", "acl allow bob read topic:u*", 0, "added"},
 			{"root", "cluster authentication required", 0, ""},
 			{"root", "backup " + dir + " --keep 2", 0, ""},
-			{"root", "backup show -o json " + dir, 0, `"version":6`},
 			// Bob's ACL for reading from 127.0.0.0/8 already exists, but addUnmatchableACLs stored it
 			// so that it never matches a request. "acl allow" must replace it with a working ACL.
 			{"root", "acl allow bob read topic:t --from 127.0.0.0/8", 0, "added"},

@@ -24,7 +24,7 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 		from.runAsRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
 
 		ada := from.writeFile("ada", "second")
-		from.runAsRoot("user", "create", "ada", "--write", "orders", "--password-file", ada)
+		from.runAsRoot("user", "create", "ada", "--write", "orders", "--new-password-file", ada)
 		from.runAsRoot("user", "quota", "ada", "--append", "5MB")
 		from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
 		from.runAsRoot("backup", dir, "--keep", "3")
@@ -79,7 +79,7 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "backup")
 		g.runAsRoot("cluster", "finalize")
 		keeper := g.writeFile("keeper", "third")
-		g.runAsRoot("user", "create", "keeper", "--read", "*", "--password-file", keeper)
+		g.runAsRoot("user", "create", "keeper", "--read", "*", "--new-password-file", keeper)
 		for _, on := range []string{"topic:*", "group:*", "cluster"} {
 			g.runAsRoot("acl", "allow", "User:keeper", "describe", on)
 		}

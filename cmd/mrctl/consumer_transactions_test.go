@@ -114,7 +114,7 @@ func TestLagIncludesOpenTransaction(t *testing.T) {
 			`"high_watermark":7,"total_lag":5,"total_lag_seconds":6\d\d`)
 		f.mrctl("consumer list", `blocked empty 0 1 5 6\d\d open_transaction`)
 		f.mrctl("consumer list -o json", `"lag_seconds":0,"total_lag_seconds":6\d\d`)
-		f.mrctl("cluster health", `blocked is 1\dm behind on topic t: `+cause)
+		f.mrctl("cluster health", `blocked is 1\d min behind on topic t: `+cause)
 		f.get("/groups", "5 records", cause)
 		f.get("/group?name=blocked", "Total lag: 5 records", cause)
 

@@ -115,7 +115,7 @@ func TestTopNamesClientAndNeedsPermission(t *testing.T) {
 	withQuotaFixture(t, func(t *testing.T, g *authFixture) {
 		password := g.writeFile("ada", "secret")
 		g.runAsRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
-		g.runAsRoot("user", "create", "ada", "--write", "orders", "--password-file", password)
+		g.runAsRoot("user", "create", "ada", "--write", "orders", "--new-password-file", password)
 		if r := g.runAs("ada", password, strings.Repeat("x", 500_000), "produce", "orders"); r.exitCode != cli.ExitOK {
 			t.Fatalf("produce = %+v, want ExitOK", r)
 		}

@@ -126,7 +126,7 @@ func (p *fakePeer) Probe(ctx context.Context, _ *raftv1.ProbeRequest) (*raftv1.P
 	hash := sha256.Sum256([]byte(p.bootstrapFlagValue))
 	return &raftv1.ProbeResponse{
 		State: min(founder.GetState(), raftv1.StoreState_STORE_STATE_FOUNDING), ClusterId: p.knownClusterID,
-		StoreId: p.storeID(), NodeId: p.id, BootstrapHash: hash[:],
+		StoreId: p.storeID(), NodeId: p.id, BootstrapHash: hash[:], Version: uint32(raftcore.LatestSupportedVersion),
 	}, nil
 }
 

@@ -37,7 +37,7 @@ func allRequestNames(t *testing.T) (names []string) {
 		names = append(names, "Kafka "+key.Name())
 	}
 
-	for _, dir := range []string{"", "console", "httpapi"} {
+	for _, dir := range []string{"", "internal/console", "internal/httpapi"} {
 		files, err := filepath.Glob(filepath.Join("../../node", dir, "*.go"))
 		must(t, err)
 		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {

@@ -29,7 +29,7 @@ func TestPlacementAvoidsNodeWithoutRoom(t *testing.T) {
 		})
 
 		_, err := c.goClient.MovePartition(c.ctx, "t", 0, []uint64{4, 2, 3})
-		if want := "node 4 needs 9541 MiB more free disk space"; err == nil || !strings.Contains(err.Error(), want) {
+		if want := "node 4 needs 9.4 GiB more free disk space"; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("MovePartition(to node 4) = %v, want an error with %q", err, want)
 		}
 

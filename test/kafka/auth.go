@@ -86,7 +86,7 @@ func (r *fixture) createUser(ctx context.Context, name string, grants ...string)
 		return err
 	}
 	return r.runMrctl(ctx,
-		append([]string{"user", "create", name, "--password-file", r.passwordFile(name)}, grants...)...)
+		append([]string{"user", "create", name, "--new-password-file", r.passwordFile(name)}, grants...)...)
 }
 
 // addAllowACL adds an ACL such as "create topic:*".
