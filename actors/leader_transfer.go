@@ -31,6 +31,7 @@ type leaderTransferState struct {
 	newLeader           raftcore.ReplicaID // the intended leader; 0 if no transfer is in progress
 	term                uint64             // this leader's term
 	raftTransferStarted bool               // phase 2: Raft's TransferLeader was called
+	hasUnsentLocks      bool               // the log had no room for the locks of queues
 	ticksUntilTimeout   int                // ticks until the current phase times out
 	replies             []TransferReply
 }
@@ -50,10 +51,7 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 		return
 	}
 
-	if h.handOverLocks() {
-		h.proposer.proposeQueued()
-	}
-
+	h.leaderTransferState.hasUnsentLocks = h.proposeLocks()
 	h.leaderTransferState.newLeader = to
 	h.leaderTransferState.term = h.leaderTerm
 	h.leaderTransferState.ticksUntilTimeout = h.cfg.ElectionTicks / 2
@@ -65,6 +63,19 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	if h.cfg.Tracing.Tracer != nil {
 		h.traces.startLeaderTransferSpan(to)
 	}
+}
+
+// proposeLocks proposes the locks of queues for the next leader. It reports whether the log has
+// refused them because it has too many uncommitted bytes.
+func (h *leaderTransfer) proposeLocks() (isRefused bool) {
+	if !h.handOverLocks() {
+		return false
+	}
+
+	p := h.proposer
+	before := p.waiters.len()
+	p.proposeQueuedNow()
+	return p.waiters.len() == before && len(p.queuedProposals) == 0 && !p.disk.isStalled()
 }
 
 // announceReason lets the node of every voter show why the leader of this term changes.
@@ -181,7 +192,10 @@ func (h *leaderTransfer) advancePhase() {
 		}
 		return
 	case st.Role == raftcore.Leader && st.Term == t.term:
-		if !t.raftTransferStarted && (h.proposer.waiters.len() == 0 || t.ticksUntilTimeout <= 0) {
+		if t.hasUnsentLocks && !t.raftTransferStarted && h.proposer.waiters.len() == 0 {
+			t.hasUnsentLocks = h.proposeLocks()
+		}
+		if !t.raftTransferStarted && (h.isLogSettled() || t.ticksUntilTimeout <= 0) {
 			if err := h.raftCore.TransferLeader(t.newLeader); err != nil {
 				h.finish(0, ErrNoEligibleNewLeader)
 				return
@@ -205,11 +219,16 @@ func (h *leaderTransfer) advancePhase() {
 	}
 }
 
+// isLogSettled reports whether everything that must precede the transfer is committed.
+func (h *leaderTransfer) isLogSettled() bool {
+	return h.proposer.waiters.len() == 0 && !h.leaderTransferState.hasUnsentLocks
+}
+
 // resumeIfProposalsCommitted schedules another loop iteration if a leadership transfer was
 // waiting for proposals to commit, and all have. The transfer then continues without waiting for a
 // tick.
 func (h *leaderTransfer) resumeIfProposalsCommitted() {
-	if h.hasPendingWork() && !h.leaderTransferState.raftTransferStarted && h.proposer.waiters.len() == 0 {
+	if h.hasPendingWork() && !h.leaderTransferState.raftTransferStarted && h.isLogSettled() {
 		h.scheduleLoopIteration()
 	}
 }

@@ -35,6 +35,12 @@ func (a *proposer) proposeQueued() {
 	if len(a.queuedProposals) == 0 || a.leaderTransfer.hasPendingWork() {
 		return
 	}
+	a.proposeQueuedNow()
+}
+
+// proposeQueuedNow is like proposeQueued, but ignores a leadership transfer that is still waiting for
+// its proposals to commit.
+func (a *proposer) proposeQueuedNow() {
 	if a.leaderTerm == 0 {
 		a.rejectQueuedProposals(a.notLeaderError())
 		return

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -522,4 +523,35 @@ func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 	if !g.nodes[1].status().UnderReplicated() {
 		t.Error("UnderReplicated() = false with node 3 isolated, want true")
 	}
+}
+
+// The log has no room for the locks of queues when the transfer begins.
+func TestTransferSendsLocksOnceLogHasRoom(t *testing.T) {
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Raft.UncommittedBytesMax = 1 })
+	r.electAsLeader()
+	r.replicaActor.leaderTransfer.handOverLocks = func() bool {
+		queue := &r.replicaActor.proposer.queuedProposals
+		*queue = append(*queue, &Propose{Payload: []byte("locks"), Reply: ignoredProposalResult{}})
+		return true
+	}
+
+	ms, _ := newProposals(t, "a")
+	r.queueForReplica(ms...)
+	pending := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+	r.runUntilIdle()
+
+	r.queueForReplica(newAppendAck(pending))
+	var locks *raftv1.Envelope
+	for _, s := range r.runUntilIdle() {
+		if s.env.GetToReplica() == 2 && len(s.env.GetEntries()) > 0 {
+			locks = s.env
+		}
+	}
+	if locks == nil || !bytes.HasSuffix(locks.GetEntries()[0].GetData(), []byte("locks")) {
+		t.Fatalf("append once the log has room = %v, want the locks", locks)
+	}
+
+	r.queueForReplica(newAppendAck(locks))
+	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 }

@@ -258,6 +258,7 @@ var regressionSeeds = map[uint64]string{
 	177:  "actors: a leader whose handover had failed went quiet without a look at the target that had come meanwhile",
 	216:  "actors: a leader with a stalled disk kept its followers quiet with appends",
 	649:  "actors: a follower waited forever for a term that a deposed leader had announced and then lost",
+	1524: "actors: a transfer dropped the locks of a queue while the log had too many uncommitted bytes",
 	1582: "raftcore: a replica whose last entry was corrupt at startup stayed down after the repair",
 	1664: "mrsim: a compacted partition had to keep an entry without records",
 	1737: "actors: a node that kept restarting accepted a pack without room after each start",
