@@ -137,8 +137,7 @@ func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 // the controller raises it. While a node runs the previous release, that can take a finalization. The
 // controller gives this node leaderships meanwhile, so Kafka clients must be able to reach it.
 func isVersionAboutToRise(meta *metadata.State) bool {
-	supported, _ := meta.SupportedByAll()
-	return meta.Version() < raftcore.OldestRunningVersion && supported != raftcore.OldestRunningVersion
+	return meta.VersionInUse(raftcore.OldestRunningVersion) > meta.Version()
 }
 
 func (n *Node) newKafkaServer() *kafka.Server {

@@ -20,6 +20,19 @@ const InitialTopicIDMax = 1 << 52
 // decreases.
 func (s *State) Version() raftcore.Version { return max(raftcore.Version2, s.clusterVersion) }
 
+// VersionInUse returns the cluster version that a node whose store has version own should report.
+// In a new cluster and after an upgrade of old data, that is own, which the controller is about
+// to record. While a node runs the previous release, recording it takes a finalization.
+func (s *State) VersionInUse(own raftcore.Version) raftcore.Version {
+	if s.Version() >= raftcore.OldestRunningVersion {
+		return s.Version()
+	}
+	if supported, _ := s.SupportedByAll(); supported == raftcore.OldestRunningVersion {
+		return s.Version()
+	}
+	return max(s.Version(), own)
+}
+
 // SupportedByAll returns the highest cluster version that all nodes support. It also returns the sorted
 // IDs of the outdated nodes: those that support a lower version than some other node.
 func (s *State) SupportedByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeID) {

@@ -109,3 +109,22 @@ func TestOpenRejectsNewerClusterVersion(t *testing.T) {
 		t.Errorf("Open() = %v, want a NewerVersionError for version %d", err, w.entryClusterVersion)
 	}
 }
+
+func TestVersionInUseAnticipatesRaise(t *testing.T) {
+	const oldest, latest = raftcore.OldestRunningVersion, raftcore.LatestSupportedVersion
+	w := newFixture(t)
+	want := func(when string, want raftcore.Version) {
+		t.Helper()
+		if got := w.machine.State().VersionInUse(latest); got != want {
+			t.Errorf("VersionInUse() %s = %d, want %d", when, got, want)
+		}
+	}
+
+	want("of a new cluster", latest)
+	w.mustApplyCommand(registerNodeWithVersionCmd(1, oldest))
+	want("beside the previous release", raftcore.Version2)
+
+	w.entryClusterVersion = oldest
+	w.mustApplyCommand(raiseVersionCmd(oldest, 0))
+	want("after a raise", oldest)
+}

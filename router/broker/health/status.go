@@ -15,7 +15,7 @@ func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 	resp := &multiraftv1.ClusterStatusResponse{
 		MetadataLeader:         uint64(c.raftGroups[0].leader),
 		Groups:                 uint32(len(c.raftGroups)),
-		Version:                uint32(c.meta.Version()),
+		Version:                uint32(c.meta.VersionInUse(c.localClusterVersion)),
 		AuthenticationRequired: c.meta.Access().AuthenticationRequired(),
 	}
 	for _, n := range c.nodes {

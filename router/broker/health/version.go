@@ -18,7 +18,7 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 			Kind: healthkind.UpgradeInProgress,
 			What: fmt.Sprintf("an upgrade is in progress: nodes %v run an earlier build than the others", behind),
 			Why: fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support",
-				known),
+				max(known, c.meta.Version())),
 			Try: "upgrade the remaining nodes. A node that is permanently lost blocks the upgrade until you remove " +
 				"it: mrctl node remove ID --force",
 		}}
