@@ -238,6 +238,10 @@ func (r *restoreRun) checkClusterVersion(ctx context.Context) error {
 	defer cancel()
 
 	st, err := r.client.ClusterStatus(ctx)
+	if errors.Is(err, client.NotAllowed) {
+		// Restoring a topic needs no permission on the cluster. The nodes refuse a feature that they lack.
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -146,3 +146,25 @@ func storedAccess(t *testing.T, dir string) string {
 	testkit.Must(t, err)
 	return string(encoded)
 }
+
+func TestRestoreNeedsOnlyTopicPermissions(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthFixture(t)
+		dir := filepath.Join(t.TempDir(), "backup")
+		password := g.writeFile("team", "third")
+		g.runAsRoot("topic", "create", "orders", "--partitions", "1")
+		g.runAsRoot("user", "create", "team", "--new-password-file", password)
+		g.runAsRoot("acl", "allow", "User:team", "all", "topic:copy")
+		if r := g.runAs("root", g.rootPasswordFile, "one\n", "produce", "orders"); r.exitCode != cli.ExitOK {
+			t.Fatalf("produce = %+v, want ExitOK", r)
+		}
+		g.runAsRoot("backup", dir)
+
+		r := g.runAs("team", password, "", "restore", dir, "--topic", "orders", "--as", "copy")
+		if r.exitCode != cli.ExitOK {
+			t.Errorf("restore by a user with permissions on one topic = %+v, want ExitOK", r)
+		}
+	})
+}
