@@ -67,8 +67,11 @@ func (d *Directory) String() string { return d.root }
 // withRoot opens the directory for one call, so that a new mount takes effect.
 func (d *Directory) withRoot(do func(*os.Root) error) error {
 	root, err := os.OpenRoot(d.root)
-	if err != nil { // not wrapped, because it would look like a missing object
+	if errors.Is(err, fs.ErrNotExist) { // not wrapped, because it would look like a missing object
 		return fmt.Errorf("%v; create or mount the directory", err)
+	}
+	if err != nil {
+		return err
 	}
 	return errors.Join(do(root), root.Close())
 }
