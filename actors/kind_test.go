@@ -47,7 +47,7 @@ func TestKindKeepsComponentsAcrossSnapshot(t *testing.T) {
 	if replica.partition != before {
 		t.Error("reloadFromSnapshot() replaced the partition's components, want them kept")
 	}
-	if before.machine != replica.stateMachine || before.machine != replica.stateMachine {
+	if before.machine != replica.stateMachine {
 		t.Error("the components use the state machine from before the snapshot, want the reloaded one")
 	}
 }

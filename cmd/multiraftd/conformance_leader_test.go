@@ -184,7 +184,7 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 func TestPaperClientResponseNeedsMajority(t *testing.T) {
 	n := startNodeUnderTest(t)
 	term, before := n.becomeLeaderAndCommitAll()
-	answer := n.proposeCommand()
+	answer := n.proposeCommand(term, &before)
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		a := p.awaitAppendEntries(term, before.lastIndex)
 		if len(a.GetEntries()) != 1 || a.GetCommit() != before.commitIndex {
@@ -226,12 +226,22 @@ func (n *nodeUnderTest) becomeLeaderAndCommitAll() (term uint64, s raftState) {
 
 // proposeCommand starts a client request that appends one entry to the metadata Raft group. The
 // returned channel receives the request's result.
-func (n *nodeUnderTest) proposeCommand() (result chan error) {
+//
+// The first change of a new cluster is preceded by an entry with the cluster version. The peers
+// acknowledge that one, and s advances past it.
+func (n *nodeUnderTest) proposeCommand(term uint64, s *raftState) (result chan error) {
 	result = make(chan error, 1)
 	go func() {
 		_, err := n.client.log.InitProducer(n.ctx, &multiraftv1.InitProducerRequest{})
 		result <- err
 	}()
+
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
+		p.awaitAppendEntries(term, s.lastIndex)
+		p.ackEntries(term, s.lastIndex+1)
+	}
+	s.lastIndex++
+	s.commitIndex++
 	return result
 }
 
@@ -243,7 +253,7 @@ func (n *nodeUnderTest) proposeCommand() (result chan error) {
 func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 	n := startNodeUnderTest(t)
 	term, s := n.becomeLeaderAndCommitAll()
-	answer := n.proposeCommand()
+	answer := n.proposeCommand(term, &s)
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if a := p.awaitAppendEntries(term, s.lastIndex); a.GetCommit() != s.commitIndex {
 			t.Fatalf("AppendEntries of an unacknowledged entry has commit index %d, want %d",

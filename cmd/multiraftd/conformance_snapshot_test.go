@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"math"
 	"slices"
 	"testing"
 
@@ -303,6 +304,7 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	testkit.Eventually(n.t, "it has applied all", func() bool { return n.fetchReplicaStatus().GetApplied() == last })
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitAppendEntries(term, last), firstEntryPos.index)
+	testkit.Eventually(n.t, "the snapshot has arrived", func() bool { return len(received) > 0 })
 	got := <-received
 	first := got[0]
 	if first.GetTerm() != term || first.GetLeaderId() != 1 || first.GetLastIncludedIndex() < last ||
@@ -336,9 +338,9 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 			if i <= last && string(value[3:]) != string(entryData(i, 2)) {
 				t.Fatalf("snapshot entry %d = %q, want data %q", i, value, entryData(i, 2))
 			}
-		case 'A', 'M':
+		case 'A', 'M', 'Z':
 		default:
-			t.Fatalf("the snapshot contains key %x, want prefix L, A or M", key)
+			t.Fatalf("the snapshot contains key %x, want prefix L, A, M or Z", key)
 		}
 	}
 
@@ -377,6 +379,14 @@ func (p *fakePeer) acceptNextSnapshot() <-chan []*raftv1.InstallSnapshotRequest 
 func (p *fakePeer) InstallSnapshot(
 	stream grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse],
 ) error {
+	req, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	if req.GetOffset() == math.MaxUint64 { // the leader asks which entries the peer has kept
+		return stream.SendAndClose(&raftv1.InstallSnapshotResponse{Term: req.GetTerm()})
+	}
+
 	p.mu.Lock()
 	to := p.snapshotChunks
 	p.snapshotChunks = nil
@@ -387,12 +397,7 @@ func (p *fakePeer) InstallSnapshot(
 	}
 
 	var all []*raftv1.InstallSnapshotRequest
-	for {
-		req, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-
+	for ; err == nil; req, err = stream.Recv() {
 		all = append(all, req)
 		if req.GetDone() {
 			to <- all
@@ -403,6 +408,7 @@ func (p *fakePeer) InstallSnapshot(
 			})
 		}
 	}
+	return err
 }
 
 // awaitAppendEntriesAfterIndex waits for an AppendEntries with the given term and a prevLogIndex of
