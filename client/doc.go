@@ -95,5 +95,6 @@
 // # Supported releases
 //
 // The nodes must run release 0.6.0 or later. An earlier node would ignore the request fields that it
-// does not know, so the Client sends it no change, and fails with [UpgradeIncomplete].
+// does not know, so the Client checks the first node that it sends a change to, and fails with
+// [UpgradeIncomplete] if that is older.
 package client
