@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -48,15 +49,19 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 	})
 }
 
-// The outcome is known if the nodes respond to every batch.
+// The outcome is known if no other batch is in flight when one fails. The command does not wait for
+// those, so the input has only one line after the deletion.
 func TestAppendToDeletedTopicFails(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 3)
 		c.cluster.CreateTopic("t", 32)
 
-		stdin := &endlessReader{t: t, onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
-		r := c.run(stdin, "append", "t", "--batch-bytes", "20")
+		lines := &endlessReader{t: t, onHundredthRead: func() {
+			testkit.AdvanceClock(t, time.Second) // the earlier lines are acknowledged
+			c.cluster.DeleteTopic("t")
+		}}
+		r := c.run(io.LimitReader(lines, int64(100*len("line\n"))), "append", "t", "--batch-bytes", "20")
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 			t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC", r)
 		}
