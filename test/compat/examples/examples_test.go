@@ -54,10 +54,10 @@ func TestReleaseExamplesCompile(t *testing.T) {
 		if isPublicExample(file) {
 			// The router example of 0.6.0 imports an internal package, which a user must replace.
 			text := run(t, rootDir, "git", "show", commit+":"+file)
-			m.write(file, strings.Replace(text, modulePath+"/internal/portable", userModulePath+"/ports", 1))
+			m.write(file, strings.Replace(text, modulePath+"/internal/ports", userModulePath+"/ports", 1))
 		}
 	}
-	m.write("ports/ports.go", "package portable\n\nvar Reserve func(int) (int, func() error, error)\n")
+	m.write("ports/ports.go", "package ports\n\nvar Reserve func(int) (int, func() error, error)\n")
 
 	m.compile()
 }
