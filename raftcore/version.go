@@ -194,6 +194,10 @@ const (
 	// FeatureOffsetsTopic adds the topic __consumer_offsets that the nodes write. An earlier build would
 	// not create it.
 	FeatureOffsetsTopic = Feature(Version11)
+
+	// FeatureCompleteCopies lets a restore or a mirror keep the append times and end offsets of its records.
+	// An earlier build would store the time of the copy.
+	FeatureCompleteCopies = Feature(Version12)
 )
 
 // Version returns the cluster version that introduced f.
