@@ -1,0 +1,27 @@
+package copyplan
+
+import (
+	"errors"
+	"fmt"
+)
+
+// ErrRefused matches every Obstacle.
+var ErrRefused = errors.New("the copy would be incomplete")
+
+// Obstacle is a reason why one kind of state cannot be copied.
+type Obstacle struct {
+	Kind    Kind
+	Problem string
+	// Remedy says how to remove the obstacle, as an imperative. It may be empty.
+	Remedy string
+}
+
+func (o *Obstacle) Error() string {
+	giveUp := fmt.Sprintf("pass %s to give up %s", o.Kind.Row().Flag, o.Kind)
+	if o.Remedy == "" {
+		return fmt.Sprintf("%s; %s", o.Problem, giveUp)
+	}
+	return fmt.Sprintf("%s; %s, or %s", o.Problem, o.Remedy, giveUp)
+}
+
+func (o *Obstacle) Unwrap() error { return ErrRefused }
