@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
@@ -42,6 +43,9 @@ var (
 
 // Errors returned by [Restore].
 var (
+	// ErrRefused means that something that belongs to the records cannot be copied. The message names the
+	// flag of mrctl that gives it up, and each such flag has an option of the same name.
+	ErrRefused = copyplan.ErrRefused
 	// ErrOffsets means that the records cannot keep their original offsets. Typically the topic
 	// exists with other start offsets. See RestoreOptions.Renumber.
 	ErrOffsets = errors.New("the records cannot be restored at their original offsets")

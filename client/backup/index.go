@@ -76,7 +76,7 @@ func (m *Manifest) loadIndex(ctx context.Context, p Place) error {
 }
 
 func (m *Manifest) setIndexState(s *state) error {
-	m.Topics, m.Access, m.Unused = s.topics, s.access, s.unused
+	m.Topics, m.Access, m.Defaults, m.Unused = s.topics, s.access, s.defaults, s.unused
 	for _, file := range s.points {
 		if err := file.validate(pointPrefix); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (m *Manifest) setIndexState(s *state) error {
 // storeIndex stores the restore points that have no file yet, and then the index of m. It returns
 // the contents of manifest.json.
 func (t *backupDestination) storeIndex(ctx context.Context, m *Manifest) (content []byte, err error) {
-	index := state{topics: m.Topics, access: m.Access, unused: m.Unused}
+	index := state{topics: m.Topics, access: m.Access, defaults: m.Defaults, unused: m.Unused}
 	for i := range m.Points {
 		if m.Points[i].file == nil {
 			if err := t.storePoint(ctx, m.Points, i); err != nil {

@@ -67,6 +67,9 @@ type Manifest struct {
 	// Access holds the users, ACLs and quotas. In a backup with restore points, Point.Access holds
 	// them instead.
 	Access *Access `json:"access,omitempty"`
+	// Defaults holds the cluster-wide defaults that were set. In a backup with restore points, Point.Defaults
+	// holds them instead.
+	Defaults map[string]string `json:"defaults,omitempty"`
 	// Points lists the restore points, oldest first. A restore point is the state of the cluster at
 	// one backup run. If Points is empty, the backup holds only the state at its latest run.
 	Points []Point `json:"points,omitempty"`

@@ -61,7 +61,7 @@ func lowestStarts(points []Point) map[partitionCopyID]int64 {
 // storePoint writes the file of points[i]. The preceding point, if any, must have been read.
 func (t *backupDestination) storePoint(ctx context.Context, points []Point, i int) error {
 	p := &points[i]
-	ref, err := t.writeStateFile(ctx, pointPrefix, &state{topics: p.Topics, access: p.Access})
+	ref, err := t.writeStateFile(ctx, pointPrefix, &state{topics: p.Topics, access: p.Access, defaults: p.Defaults})
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (m *Manifest) readPoint(ctx context.Context, place Place, i int) (*Point, e
 		return nil, err
 	}
 
-	p.Topics, p.Access, p.isUnread = s.topics, s.access, false
+	p.Topics, p.Access, p.Defaults, p.isUnread = s.topics, s.access, s.defaults, false
 	if err := m.checkRestorePoint(&p); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.file.File, err)
 	}

@@ -17,6 +17,8 @@ type Point struct {
 	Ended  time.Time `json:"ended"`
 	Topics []Topic   `json:"topics"` // sorted by topic ID
 	Access *Access   `json:"access,omitempty"`
+	// Defaults holds the cluster-wide defaults that were set.
+	Defaults map[string]string `json:"defaults,omitempty"`
 
 	file *pointFile // nil unless the point is stored in its own file
 	// isUnread means that Topics and Access are still in that file. The exported API never returns
@@ -151,14 +153,15 @@ func (p *Partition) withOffsetRange(start, end int64) Partition {
 // partition's first and last segments may contain records outside the point's offset range.
 func (m *Manifest) At(p *Point) *Manifest {
 	view := &Manifest{
-		Format:  m.Format,
-		Version: m.Version,
-		ID:      m.ID,
-		Cluster: m.Cluster,
-		Began:   p.Began,
-		Ended:   p.Ended,
-		Topics:  slices.Clone(p.Topics),
-		Access:  p.Access,
+		Format:   m.Format,
+		Version:  m.Version,
+		ID:       m.ID,
+		Cluster:  m.Cluster,
+		Began:    p.Began,
+		Ended:    p.Ended,
+		Topics:   slices.Clone(p.Topics),
+		Access:   p.Access,
+		Defaults: p.Defaults,
 	}
 	for i := range view.Topics {
 		t := &view.Topics[i]
@@ -189,8 +192,8 @@ func (m *Manifest) Latest() *Manifest {
 // together with the segments that only they need.
 func (b *backupRun) addRestorePoint(ctx context.Context, m *Manifest) error {
 	m.Points = append(slices.Clone(m.Points),
-		Point{Began: m.Began, Ended: m.Ended, Topics: b.restorePointTopics, Access: m.Access})
-	m.Access = nil
+		Point{Began: m.Began, Ended: m.Ended, Topics: b.restorePointTopics, Access: m.Access, Defaults: m.Defaults})
+	m.Access, m.Defaults = nil, nil
 
 	if keep := b.options.Keep; keep > 0 && len(m.Points) > keep {
 		m.dropOldestPoints(len(m.Points) - keep)
@@ -231,7 +234,7 @@ func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 			m.Topics[i].Partitions[j].Positions = nil
 		}
 	}
-	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
+	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access, Defaults: old.Defaults}}
 }
 
 // partitionCopyID identifies one full copy of a partition in a backup. Backup sometimes copies a

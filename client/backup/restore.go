@@ -198,11 +198,16 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
 
-	restored, err := r.createTopics(ctx, topics)
+	plan, err := r.plan(ctx, topics, found)
+	if err != nil {
+		return nil, cancellationCause(ctx, err)
+	}
+
+	restored, err := r.createTopics(ctx, plan.topics)
 	if err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissingRecords(ctx, restored, found.largestBatchByTopic); err != nil {
+	if err := r.appendMissingRecords(ctx, restored, plan.verified.largestBatchByTopic); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"reflect"
 	"regexp"
 	"strings"
 )
@@ -44,10 +46,11 @@ func (r fileRef) validate(prefix string) error {
 // state is the contents of an index file or a restore point file. Only an index has points and
 // unused files.
 type state struct {
-	topics []Topic
-	access *Access
-	points []*pointFile
-	unused []Unused
+	topics   []Topic
+	access   *Access
+	defaults map[string]string
+	points   []*pointFile
+	unused   []Unused
 }
 
 // stateLine is one line of a state file, and has one field set. A partition or queue belongs to the
@@ -59,6 +62,8 @@ type stateLine struct {
 	Access    *Access    `json:"access,omitempty"`
 	Point     *pointFile `json:"point,omitempty"`
 	Unused    *Unused    `json:"unused,omitempty"`
+	// Defaults shares the line of Access, because mrctl 0.6.0 ignores an unknown field but rejects an unknown line.
+	Defaults map[string]string `json:"defaults,omitempty"`
 }
 
 func (s *state) encode(w io.Writer) error { return encodeLines(w, s.lines) }
@@ -83,8 +88,10 @@ func (s *state) lines(yield func(stateLine) bool) {
 		}
 	}
 
-	if s.access != nil && !yield(stateLine{Access: s.access}) {
-		return
+	if s.access != nil || len(s.defaults) > 0 {
+		if !yield(stateLine{Access: cmp.Or(s.access, &Access{}), Defaults: s.defaults}) {
+			return
+		}
 	}
 	for _, p := range s.points {
 		if !yield(stateLine{Point: p}) {
@@ -112,8 +119,11 @@ func (s *state) decode(r io.Reader) error {
 			s.topics[last].Partitions = append(s.topics[last].Partitions, *line.Partition)
 		case line.Queue != nil && last >= 0:
 			s.topics[last].Queues = append(s.topics[last].Queues, *line.Queue)
-		case line.Access != nil && s.access == nil:
-			s.access = line.Access
+		case line.Access != nil && s.access == nil && s.defaults == nil:
+			s.defaults = line.Defaults
+			if s.defaults == nil || !reflect.ValueOf(*line.Access).IsZero() {
+				s.access = line.Access
+			}
 		case line.Point != nil:
 			s.points = append(s.points, line.Point)
 		case line.Unused != nil:

@@ -152,14 +152,15 @@ type pointInTimeResolver struct {
 func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
 	view := &Manifest{
-		Format:  base.Format,
-		Version: base.Version,
-		ID:      base.ID,
-		Cluster: base.Cluster,
-		Began:   base.Began,
-		Ended:   u.restoreTime,
-		Access:  base.Access,
-		Topics:  slices.Clone(after.Topics),
+		Format:   base.Format,
+		Version:  base.Version,
+		ID:       base.ID,
+		Cluster:  base.Cluster,
+		Began:    base.Began,
+		Ended:    u.restoreTime,
+		Access:   base.Access,
+		Defaults: base.Defaults,
+		Topics:   slices.Clone(after.Topics),
 	}
 
 	known := map[uint64]bool{}

@@ -20,6 +20,8 @@ type openedBackup struct {
 	manifest       *Manifest
 	progress       *Progress
 	remote         *remoteSource // nil unless the segments are objects of tiered storage
+	// isProtectionUnknown means that the source does not say whether its cluster enforced ACLs.
+	isProtectionUnknown bool
 }
 
 func openBackup(ctx context.Context, p Place, progress *Progress) (*openedBackup, error) {
