@@ -239,8 +239,11 @@ type QueueTopic struct {
 	// True if the topic was added after the dead-letter topic was chosen. Its dead letters are then
 	// written only while all readers of the dead-letter topic may read this topic too.
 	DeadLettersUnapproved bool `protobuf:"varint,6,opt,name=dead_letters_unapproved,json=deadLettersUnapproved,proto3" json:"dead_letters_unapproved,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// True if the topic follows a source, from which a mirror copies the queue's position. The queue
+	// delivers none of the topic's records until the promotion.
+	AwaitsPromotion bool `protobuf:"varint,7,opt,name=awaits_promotion,json=awaitsPromotion,proto3" json:"awaits_promotion,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *QueueTopic) Reset() {
@@ -311,6 +314,13 @@ func (x *QueueTopic) GetIsFromRestore() bool {
 func (x *QueueTopic) GetDeadLettersUnapproved() bool {
 	if x != nil {
 		return x.DeadLettersUnapproved
+	}
+	return false
+}
+
+func (x *QueueTopic) GetAwaitsPromotion() bool {
+	if x != nil {
+		return x.AwaitsPromotion
 	}
 	return false
 }
@@ -689,13 +699,17 @@ type ResetQueueRequest struct {
 	// If the queue does not read the topic yet, adds it with QueueTopic.consumers_only. That also
 	// happens if the caller may not alter the queue's configs.
 	ConsumersOnly bool `protobuf:"varint,5,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
-	// Marks the reset as the start of a restore, which a repeated restore may continue.
+	// Marks the position as a copy. A repeated restore may continue from it. In a topic that follows a
+	// source, the queue then waits for the promotion.
 	IsFromRestore bool `protobuf:"varint,6,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	// If the reset adds the topic, and the queue has this dead-letter topic, the topic's dead letters
 	// are approved. The caller needs the permissions to choose that dead-letter topic.
 	ApprovedDeadLetterTopic string `protobuf:"bytes,7,opt,name=approved_dead_letter_topic,json=approvedDeadLetterTopic,proto3" json:"approved_dead_letter_topic,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// If true, the call fails unless the topic follows a source. A mirror's copier sets it, so that it
+	// discards no delivery state after the promotion.
+	OnlyIfFollowing bool `protobuf:"varint,8,opt,name=only_if_following,json=onlyIfFollowing,proto3" json:"only_if_following,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ResetQueueRequest) Reset() {
@@ -775,6 +789,13 @@ func (x *ResetQueueRequest) GetApprovedDeadLetterTopic() string {
 		return x.ApprovedDeadLetterTopic
 	}
 	return ""
+}
+
+func (x *ResetQueueRequest) GetOnlyIfFollowing() bool {
+	if x != nil {
+		return x.OnlyIfFollowing
+	}
+	return false
 }
 
 // ResetQueueResponse has no fields.
@@ -2388,7 +2409,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe2\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x02\n" +
 	"\n" +
 	"QueueTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
@@ -2398,7 +2419,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"partitions\x12%\n" +
 	"\x0econsumers_only\x18\x04 \x01(\bR\rconsumersOnly\x12&\n" +
 	"\x0fis_from_restore\x18\x05 \x01(\bR\risFromRestore\x126\n" +
-	"\x17dead_letters_unapproved\x18\x06 \x01(\bR\x15deadLettersUnapproved\"\xcb\x01\n" +
+	"\x17dead_letters_unapproved\x18\x06 \x01(\bR\x15deadLettersUnapproved\x12)\n" +
+	"\x10awaits_promotion\x18\a \x01(\bR\x0fawaitsPromotion\"\xcb\x01\n" +
 	"\x12CreateQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12J\n" +
@@ -2426,7 +2448,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x15SubscribeQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x18\n" +
-	"\x16SubscribeQueueResponse\"\xe8\x02\n" +
+	"\x16SubscribeQueueResponse\"\x94\x03\n" +
 	"\x11ResetQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12F\n" +
@@ -2434,7 +2456,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12%\n" +
 	"\x0econsumers_only\x18\x05 \x01(\bR\rconsumersOnly\x12&\n" +
 	"\x0fis_from_restore\x18\x06 \x01(\bR\risFromRestore\x12;\n" +
-	"\x1aapproved_dead_letter_topic\x18\a \x01(\tR\x17approvedDeadLetterTopic\x1a:\n" +
+	"\x1aapproved_dead_letter_topic\x18\a \x01(\tR\x17approvedDeadLetterTopic\x12*\n" +
+	"\x11only_if_following\x18\b \x01(\bR\x0fonlyIfFollowing\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x14\n" +

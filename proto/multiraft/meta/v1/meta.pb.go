@@ -1148,7 +1148,7 @@ type ShareSubscription struct {
 	ConsumersOnly bool `protobuf:"varint,8,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	// True if the topic was added after the dead-letter topic was last set. Since version 10.
 	DeadLettersUnapproved bool `protobuf:"varint,9,opt,name=dead_letters_unapproved,json=deadLettersUnapproved,proto3" json:"dead_letters_unapproved,omitempty"`
-	// True if the latest reset was that of a restore. Since version 10.
+	// True if the latest reset was that of a restore or a mirror. Since version 10.
 	IsFromRestore bool `protobuf:"varint,10,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
