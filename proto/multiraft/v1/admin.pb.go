@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// RestoreState is the progress of the restore that created a topic.
+type RestoreState int32
+
+const (
+	// No restore created the topic, or one did before cluster version 12.
+	RestoreState_RESTORE_STATE_UNSPECIFIED RestoreState = 0
+	// The restore is running, or was interrupted.
+	RestoreState_RESTORE_STATE_RUNNING RestoreState = 1
+	// The restore has finished.
+	RestoreState_RESTORE_STATE_FINISHED RestoreState = 2
+)
+
+// Enum value maps for RestoreState.
+var (
+	RestoreState_name = map[int32]string{
+		0: "RESTORE_STATE_UNSPECIFIED",
+		1: "RESTORE_STATE_RUNNING",
+		2: "RESTORE_STATE_FINISHED",
+	}
+	RestoreState_value = map[string]int32{
+		"RESTORE_STATE_UNSPECIFIED": 0,
+		"RESTORE_STATE_RUNNING":     1,
+		"RESTORE_STATE_FINISHED":    2,
+	}
+)
+
+func (x RestoreState) Enum() *RestoreState {
+	p := new(RestoreState)
+	*p = x
+	return p
+}
+
+func (x RestoreState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoreState) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (RestoreState) Type() protoreflect.EnumType {
+	return &file_multiraft_v1_admin_proto_enumTypes[0]
+}
+
+func (x RestoreState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoreState.Descriptor instead.
+func (RestoreState) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
 // ReplicaRole is a replica's role in its Raft group.
 type ReplicaRole int32
 
@@ -76,11 +129,11 @@ func (x ReplicaRole) String() string {
 }
 
 func (ReplicaRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_v1_admin_proto_enumTypes[0].Descriptor()
+	return file_multiraft_v1_admin_proto_enumTypes[1].Descriptor()
 }
 
 func (ReplicaRole) Type() protoreflect.EnumType {
-	return &file_multiraft_v1_admin_proto_enumTypes[0]
+	return &file_multiraft_v1_admin_proto_enumTypes[1]
 }
 
 func (x ReplicaRole) Number() protoreflect.EnumNumber {
@@ -89,7 +142,7 @@ func (x ReplicaRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaRole.Descriptor instead.
 func (ReplicaRole) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{0}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
 // MemberState is the mode in which a Raft leader replicates entries to a member.
@@ -133,11 +186,11 @@ func (x MemberState) String() string {
 }
 
 func (MemberState) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_v1_admin_proto_enumTypes[1].Descriptor()
+	return file_multiraft_v1_admin_proto_enumTypes[2].Descriptor()
 }
 
 func (MemberState) Type() protoreflect.EnumType {
-	return &file_multiraft_v1_admin_proto_enumTypes[1]
+	return &file_multiraft_v1_admin_proto_enumTypes[2]
 }
 
 func (x MemberState) Number() protoreflect.EnumNumber {
@@ -146,7 +199,7 @@ func (x MemberState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberState.Descriptor instead.
 func (MemberState) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
 // DiskSpace is the level of free space on a node's disk.
@@ -191,11 +244,11 @@ func (x DiskSpace) String() string {
 }
 
 func (DiskSpace) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_v1_admin_proto_enumTypes[2].Descriptor()
+	return file_multiraft_v1_admin_proto_enumTypes[3].Descriptor()
 }
 
 func (DiskSpace) Type() protoreflect.EnumType {
-	return &file_multiraft_v1_admin_proto_enumTypes[2]
+	return &file_multiraft_v1_admin_proto_enumTypes[3]
 }
 
 func (x DiskSpace) Number() protoreflect.EnumNumber {
@@ -204,7 +257,7 @@ func (x DiskSpace) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DiskSpace.Descriptor instead.
 func (DiskSpace) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 // AutomaticMoveReason is the purpose of an automatic replica move.
@@ -256,11 +309,11 @@ func (x AutomaticMoveReason) String() string {
 }
 
 func (AutomaticMoveReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_v1_admin_proto_enumTypes[3].Descriptor()
+	return file_multiraft_v1_admin_proto_enumTypes[4].Descriptor()
 }
 
 func (AutomaticMoveReason) Type() protoreflect.EnumType {
-	return &file_multiraft_v1_admin_proto_enumTypes[3]
+	return &file_multiraft_v1_admin_proto_enumTypes[4]
 }
 
 func (x AutomaticMoveReason) Number() protoreflect.EnumNumber {
@@ -269,7 +322,7 @@ func (x AutomaticMoveReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AutomaticMoveReason.Descriptor instead.
 func (AutomaticMoveReason) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 // DescribeRegistryRequest can name a topic.
@@ -831,7 +884,10 @@ type CreateTopicRequest struct {
 	// many nodes as the replication factor, or none to let the cluster choose.
 	Assignments []*ReplicaAssignment `protobuf:"bytes,10,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	// If set, the topic follows this source, and rejects producers until it is promoted.
-	Mirror        *MirrorSource `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror *MirrorSource `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Set if a restore creates the topic, which then starts in RESTORE_STATE_RUNNING. Requires cluster
+	// version 12.
+	Restore       *TopicRestore `protobuf:"bytes,12,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -939,6 +995,13 @@ func (x *CreateTopicRequest) GetAssignments() []*ReplicaAssignment {
 func (x *CreateTopicRequest) GetMirror() *MirrorSource {
 	if x != nil {
 		return x.Mirror
+	}
+	return nil
+}
+
+func (x *CreateTopicRequest) GetRestore() *TopicRestore {
+	if x != nil {
+		return x.Restore
 	}
 	return nil
 }
@@ -1303,7 +1366,11 @@ type AlterTopicRequest struct {
 	// this field is absent, compaction is turned on or off only by a change of cleanup.policy.
 	Compacting *bool `protobuf:"varint,7,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	// True if the change copies the source of a following topic. A promoted topic then rejects it.
-	FromSource    bool `protobuf:"varint,8,opt,name=from_source,json=fromSource,proto3" json:"from_source,omitempty"`
+	FromSource bool `protobuf:"varint,8,opt,name=from_source,json=fromSource,proto3" json:"from_source,omitempty"`
+	// New state of a topic that a restore created. RESTORE_STATE_RUNNING renews the pause of
+	// time-based retention. The state of a finished restore no longer changes. A request with this
+	// field must change nothing else, and needs only the permission to create the topic.
+	RestoreState  RestoreState `protobuf:"varint,9,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1403,6 +1470,13 @@ func (x *AlterTopicRequest) GetFromSource() bool {
 		return x.FromSource
 	}
 	return false
+}
+
+func (x *AlterTopicRequest) GetRestoreState() RestoreState {
+	if x != nil {
+		return x.RestoreState
+	}
+	return RestoreState_RESTORE_STATE_UNSPECIFIED
 }
 
 type isAlterTopicRequest_Topic interface {
@@ -2827,6 +2901,52 @@ func (x *BlockAutoCreateResponse) GetOverflowed() bool {
 	return false
 }
 
+// TopicRestore describes the restore that creates a topic.
+type TopicRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the records may use schema IDs that the restore does not add to the schema registry.
+	SchemasUnknown bool `protobuf:"varint,1,opt,name=schemas_unknown,json=schemasUnknown,proto3" json:"schemas_unknown,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TopicRestore) Reset() {
+	*x = TopicRestore{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicRestore) ProtoMessage() {}
+
+func (x *TopicRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicRestore.ProtoReflect.Descriptor instead.
+func (*TopicRestore) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *TopicRestore) GetSchemasUnknown() bool {
+	if x != nil {
+		return x.SchemasUnknown
+	}
+	return false
+}
+
 // CreateTopicResponse identifies the created topic.
 type CreateTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2842,7 +2962,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2974,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2987,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CreateTopicResponse) GetTopicId() uint64 {
@@ -2903,7 +3023,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3035,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3048,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListTopicsRequest) GetRequireLeader() bool {
@@ -2960,14 +3080,16 @@ type TopicSummary struct {
 	// True if tiered storage is or was ever on, so the bucket may have records of the topic.
 	WasTiered bool `protobuf:"varint,9,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`
 	// True if only the nodes write the topic, which is the case for __consumer_offsets.
-	Internal      bool `protobuf:"varint,10,opt,name=internal,proto3" json:"internal,omitempty"`
+	Internal bool `protobuf:"varint,10,opt,name=internal,proto3" json:"internal,omitempty"`
+	// Whether a restore created the topic, and whether that restore has finished.
+	RestoreState  RestoreState `protobuf:"varint,11,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicSummary) Reset() {
 	*x = TopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3101,7 @@ func (x *TopicSummary) String() string {
 func (*TopicSummary) ProtoMessage() {}
 
 func (x *TopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3114,7 @@ func (x *TopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSummary.ProtoReflect.Descriptor instead.
 func (*TopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TopicSummary) GetName() string {
@@ -3065,18 +3187,27 @@ func (x *TopicSummary) GetInternal() bool {
 	return false
 }
 
+func (x *TopicSummary) GetRestoreState() RestoreState {
+	if x != nil {
+		return x.RestoreState
+	}
+	return RestoreState_RESTORE_STATE_UNSPECIFIED
+}
+
 // ListTopicsResponse lists topics.
 type ListTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topics, sorted by name.
-	Topics        []*TopicSummary `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Topics []*TopicSummary `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Cluster version. Nodes of release 0.6.0 and earlier omit it.
+	ClusterVersion uint32 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3219,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3232,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
@@ -3109,6 +3240,13 @@ func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *ListTopicsResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
 }
 
 // ClusterStatusRequest has no fields.
@@ -3120,7 +3258,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3270,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3283,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 // NodeInfo describes one node, from the cluster metadata and the node's own status.
@@ -3178,7 +3316,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3328,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3341,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -3308,7 +3446,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3458,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3471,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -3422,7 +3560,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3572,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3585,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 // HealthReason describes one problem.
@@ -3476,7 +3614,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3626,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3639,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HealthReason) GetWhat() string {
@@ -3577,7 +3715,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3727,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3740,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -3644,7 +3782,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3794,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3807,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() uint64 {
@@ -3767,7 +3905,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3917,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3930,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReplicaStatus) GetGroupId() uint64 {
@@ -4057,7 +4195,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4207,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4220,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CopyProgress) GetSnapshotBytes() uint64 {
@@ -4123,7 +4261,7 @@ type OldestTransaction struct {
 
 func (x *OldestTransaction) Reset() {
 	*x = OldestTransaction{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4135,7 +4273,7 @@ func (x *OldestTransaction) String() string {
 func (*OldestTransaction) ProtoMessage() {}
 
 func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4148,7 +4286,7 @@ func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldestTransaction.ProtoReflect.Descriptor instead.
 func (*OldestTransaction) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OldestTransaction) GetTransactionalId() string {
@@ -4211,7 +4349,7 @@ type ReplicaDetail struct {
 
 func (x *ReplicaDetail) Reset() {
 	*x = ReplicaDetail{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4223,7 +4361,7 @@ func (x *ReplicaDetail) String() string {
 func (*ReplicaDetail) ProtoMessage() {}
 
 func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,7 +4374,7 @@ func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDetail.ProtoReflect.Descriptor instead.
 func (*ReplicaDetail) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReplicaDetail) GetVote() uint64 {
@@ -4338,7 +4476,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4350,7 +4488,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4363,7 +4501,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MemberProgress) GetReplicaId() uint64 {
@@ -4458,7 +4596,7 @@ type EntrySummary struct {
 
 func (x *EntrySummary) Reset() {
 	*x = EntrySummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4608,7 @@ func (x *EntrySummary) String() string {
 func (*EntrySummary) ProtoMessage() {}
 
 func (x *EntrySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4621,7 @@ func (x *EntrySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySummary.ProtoReflect.Descriptor instead.
 func (*EntrySummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *EntrySummary) GetIndex() uint64 {
@@ -4547,7 +4685,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4697,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4710,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() uint64 {
@@ -4629,7 +4767,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4641,7 +4779,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4654,7 +4792,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LostRange) GetRecovery() uint64 {
@@ -4704,7 +4842,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4716,7 +4854,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4729,7 +4867,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NodeStatusRequest) GetGroupIds() []uint64 {
@@ -4840,7 +4978,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4990,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +5003,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeStatusResponse) GetNodeId() uint64 {
@@ -5096,7 +5234,7 @@ type InvalidRecordProducer struct {
 
 func (x *InvalidRecordProducer) Reset() {
 	*x = InvalidRecordProducer{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5246,7 @@ func (x *InvalidRecordProducer) String() string {
 func (*InvalidRecordProducer) ProtoMessage() {}
 
 func (x *InvalidRecordProducer) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5259,7 @@ func (x *InvalidRecordProducer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidRecordProducer.ProtoReflect.Descriptor instead.
 func (*InvalidRecordProducer) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *InvalidRecordProducer) GetTopic() string {
@@ -5193,7 +5331,7 @@ type IdentityProviderStatus struct {
 
 func (x *IdentityProviderStatus) Reset() {
 	*x = IdentityProviderStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5343,7 @@ func (x *IdentityProviderStatus) String() string {
 func (*IdentityProviderStatus) ProtoMessage() {}
 
 func (x *IdentityProviderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5356,7 @@ func (x *IdentityProviderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityProviderStatus.ProtoReflect.Descriptor instead.
 func (*IdentityProviderStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *IdentityProviderStatus) GetSettingsHash() []byte {
@@ -5252,7 +5390,7 @@ type FailedLogins struct {
 
 func (x *FailedLogins) Reset() {
 	*x = FailedLogins{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5402,7 @@ func (x *FailedLogins) String() string {
 func (*FailedLogins) ProtoMessage() {}
 
 func (x *FailedLogins) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5415,7 @@ func (x *FailedLogins) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedLogins.ProtoReflect.Descriptor instead.
 func (*FailedLogins) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FailedLogins) GetUser() string {
@@ -5325,7 +5463,7 @@ type LimitUsage struct {
 
 func (x *LimitUsage) Reset() {
 	*x = LimitUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5337,7 +5475,7 @@ func (x *LimitUsage) String() string {
 func (*LimitUsage) ProtoMessage() {}
 
 func (x *LimitUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5350,7 +5488,7 @@ func (x *LimitUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUsage.ProtoReflect.Descriptor instead.
 func (*LimitUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LimitUsage) GetName() string {
@@ -5398,7 +5536,7 @@ type ImpairedLink struct {
 
 func (x *ImpairedLink) Reset() {
 	*x = ImpairedLink{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5548,7 @@ func (x *ImpairedLink) String() string {
 func (*ImpairedLink) ProtoMessage() {}
 
 func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5561,7 @@ func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImpairedLink.ProtoReflect.Descriptor instead.
 func (*ImpairedLink) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ImpairedLink) GetNodeId() uint64 {
@@ -5475,7 +5613,7 @@ type NodeActivity struct {
 
 func (x *NodeActivity) Reset() {
 	*x = NodeActivity{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5625,7 @@ func (x *NodeActivity) String() string {
 func (*NodeActivity) ProtoMessage() {}
 
 func (x *NodeActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5638,7 @@ func (x *NodeActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeActivity.ProtoReflect.Descriptor instead.
 func (*NodeActivity) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *NodeActivity) GetGroupIds() []uint64 {
@@ -5553,7 +5691,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5703,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5716,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Backlog) GetName() string {
@@ -5625,7 +5763,7 @@ type SealingStatus struct {
 
 func (x *SealingStatus) Reset() {
 	*x = SealingStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5637,7 +5775,7 @@ func (x *SealingStatus) String() string {
 func (*SealingStatus) ProtoMessage() {}
 
 func (x *SealingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5650,7 +5788,7 @@ func (x *SealingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingStatus.ProtoReflect.Descriptor instead.
 func (*SealingStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SealingStatus) GetPaused() bool {
@@ -5713,7 +5851,7 @@ type SetSealingRequest struct {
 
 func (x *SetSealingRequest) Reset() {
 	*x = SetSealingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5863,7 @@ func (x *SetSealingRequest) String() string {
 func (*SetSealingRequest) ProtoMessage() {}
 
 func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5876,7 @@ func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingRequest.ProtoReflect.Descriptor instead.
 func (*SetSealingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetSealingRequest) GetPaused() bool {
@@ -5757,7 +5895,7 @@ type SetSealingResponse struct {
 
 func (x *SetSealingResponse) Reset() {
 	*x = SetSealingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +5907,7 @@ func (x *SetSealingResponse) String() string {
 func (*SetSealingResponse) ProtoMessage() {}
 
 func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +5920,7 @@ func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingResponse.ProtoReflect.Descriptor instead.
 func (*SetSealingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 // RegisterNodeRequest describes a node that has started.
@@ -5833,7 +5971,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5845,7 +5983,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5858,7 +5996,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -5982,7 +6120,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +6132,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +6145,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -6031,7 +6169,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6181,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6194,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -6118,7 +6256,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6130,7 +6268,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6143,7 +6281,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -6187,7 +6325,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6337,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6350,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -6242,7 +6380,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6392,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6405,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DemoteNodeRequest) GetNodeId() uint64 {
@@ -6293,7 +6431,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6305,7 +6443,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6318,7 +6456,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 // DrainNodeResponse reports the progress of a drain.
@@ -6344,7 +6482,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6494,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6507,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -6435,7 +6573,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6447,7 +6585,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6460,7 +6598,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -6486,7 +6624,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6636,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6649,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -6523,7 +6661,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6673,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6686,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -6562,7 +6700,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6712,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6725,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -6610,7 +6748,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6622,7 +6760,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6635,7 +6773,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -6669,7 +6807,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6681,7 +6819,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6694,7 +6832,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -6750,7 +6888,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6900,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6913,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -6847,7 +6985,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6859,7 +6997,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6872,7 +7010,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -6946,7 +7084,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6958,7 +7096,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6971,7 +7109,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -7006,7 +7144,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7018,7 +7156,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7031,7 +7169,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -7050,7 +7188,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7062,7 +7200,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7075,7 +7213,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -7102,7 +7240,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7114,7 +7252,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7127,7 +7265,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -7194,7 +7332,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7206,7 +7344,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7219,7 +7357,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -7256,7 +7394,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7268,7 +7406,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7281,7 +7419,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -7331,7 +7469,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7343,7 +7481,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7356,7 +7494,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -7443,7 +7581,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7455,7 +7593,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7468,7 +7606,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -7494,7 +7632,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7506,7 +7644,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7519,7 +7657,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -7535,7 +7673,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7547,7 +7685,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7560,7 +7698,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -7588,7 +7726,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7738,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7751,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -7640,7 +7778,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7652,7 +7790,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7665,7 +7803,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -7711,7 +7849,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7723,7 +7861,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7736,7 +7874,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -7783,7 +7921,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7795,7 +7933,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7808,7 +7946,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -7879,7 +8017,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7891,7 +8029,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7904,7 +8042,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -7953,7 +8091,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8103,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8116,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -8012,7 +8150,7 @@ type PartitionTiering struct {
 
 func (x *PartitionTiering) Reset() {
 	*x = PartitionTiering{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8024,7 +8162,7 @@ func (x *PartitionTiering) String() string {
 func (*PartitionTiering) ProtoMessage() {}
 
 func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8037,7 +8175,7 @@ func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
 func (*PartitionTiering) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PartitionTiering) GetRemoteEnd() int64 {
@@ -8109,7 +8247,7 @@ type RemoteStorageStatus struct {
 
 func (x *RemoteStorageStatus) Reset() {
 	*x = RemoteStorageStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8121,7 +8259,7 @@ func (x *RemoteStorageStatus) String() string {
 func (*RemoteStorageStatus) ProtoMessage() {}
 
 func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8134,7 +8272,7 @@ func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RemoteStorageStatus) GetLocation() string {
@@ -8191,7 +8329,7 @@ type RemoteObject struct {
 
 func (x *RemoteObject) Reset() {
 	*x = RemoteObject{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8203,7 +8341,7 @@ func (x *RemoteObject) String() string {
 func (*RemoteObject) ProtoMessage() {}
 
 func (x *RemoteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8216,7 +8354,7 @@ func (x *RemoteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
 func (*RemoteObject) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RemoteObject) GetName() string {
@@ -8273,7 +8411,7 @@ type VerifyRemoteObjectsRequest struct {
 
 func (x *VerifyRemoteObjectsRequest) Reset() {
 	*x = VerifyRemoteObjectsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8285,7 +8423,7 @@ func (x *VerifyRemoteObjectsRequest) String() string {
 func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8298,7 +8436,7 @@ func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *VerifyRemoteObjectsRequest) GetTopic() string {
@@ -8349,7 +8487,7 @@ type VerifyRemoteObjectsResponse struct {
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
 	*x = VerifyRemoteObjectsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8361,7 +8499,7 @@ func (x *VerifyRemoteObjectsResponse) String() string {
 func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8374,7 +8512,7 @@ func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
@@ -8428,7 +8566,7 @@ type ClaimRemoteStorageRequest struct {
 
 func (x *ClaimRemoteStorageRequest) Reset() {
 	*x = ClaimRemoteStorageRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8440,7 +8578,7 @@ func (x *ClaimRemoteStorageRequest) String() string {
 func (*ClaimRemoteStorageRequest) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8453,7 +8591,7 @@ func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ClaimRemoteStorageRequest) GetForce() bool {
@@ -8485,7 +8623,7 @@ type ClaimRemoteStorageResponse struct {
 
 func (x *ClaimRemoteStorageResponse) Reset() {
 	*x = ClaimRemoteStorageResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8497,7 +8635,7 @@ func (x *ClaimRemoteStorageResponse) String() string {
 func (*ClaimRemoteStorageResponse) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8510,7 +8648,7 @@ func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ClaimRemoteStorageResponse) GetLocation() string {
@@ -8545,7 +8683,7 @@ type FindRemoteObjectRequest struct {
 
 func (x *FindRemoteObjectRequest) Reset() {
 	*x = FindRemoteObjectRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8557,7 +8695,7 @@ func (x *FindRemoteObjectRequest) String() string {
 func (*FindRemoteObjectRequest) ProtoMessage() {}
 
 func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8570,7 +8708,7 @@ func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FindRemoteObjectRequest) GetName() string {
@@ -8597,7 +8735,7 @@ type FindRemoteObjectResponse struct {
 
 func (x *FindRemoteObjectResponse) Reset() {
 	*x = FindRemoteObjectResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8609,7 +8747,7 @@ func (x *FindRemoteObjectResponse) String() string {
 func (*FindRemoteObjectResponse) ProtoMessage() {}
 
 func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8622,7 +8760,7 @@ func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
@@ -8667,7 +8805,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +8817,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +8830,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{111}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ListClientsRequest) GetSort() string {
@@ -8724,7 +8862,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8736,7 +8874,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8749,7 +8887,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{112}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListClientsResponse) GetUsers() []*ClientUsage {
@@ -8810,7 +8948,7 @@ type ClientUsage struct {
 
 func (x *ClientUsage) Reset() {
 	*x = ClientUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8822,7 +8960,7 @@ func (x *ClientUsage) String() string {
 func (*ClientUsage) ProtoMessage() {}
 
 func (x *ClientUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8835,7 +8973,7 @@ func (x *ClientUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
 func (*ClientUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{113}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ClientUsage) GetUser() string {
@@ -8974,7 +9112,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\"Z\n" +
 	"\x10GetTraceResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12-\n" +
-	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xe3\x03\n" +
+	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\x99\x04\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -8993,7 +9131,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"compacting\x88\x01\x01\x12A\n" +
 	"\vassignments\x18\n" +
 	" \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignments\x122\n" +
-	"\x06mirror\x18\v \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06mirrorB\r\n" +
+	"\x06mirror\x18\v \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06mirror\x124\n" +
+	"\arestore\x18\f \x01(\v2\x1a.multiraft.v1.TopicRestoreR\arestoreB\r\n" +
 	"\v_compacting\"\x85\x01\n" +
 	"\fMirrorSource\x12\x1d\n" +
 	"\n" +
@@ -9015,7 +9154,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x06_value\"W\n" +
 	"\tRetention\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12'\n" +
-	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\"\x85\x03\n" +
+	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\"\xc6\x03\n" +
 	"\x11AlterTopicRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12&\n" +
@@ -9027,7 +9166,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"compacting\x18\a \x01(\bH\x04R\n" +
 	"compacting\x88\x01\x01\x12\x1f\n" +
 	"\vfrom_source\x18\b \x01(\bR\n" +
-	"fromSourceB\a\n" +
+	"fromSource\x12?\n" +
+	"\rrestore_state\x18\t \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreStateB\a\n" +
 	"\x05topicB\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
@@ -9132,13 +9272,15 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x17BlockAutoCreateResponse\x12\x1e\n" +
 	"\n" +
 	"overflowed\x18\x01 \x01(\bR\n" +
-	"overflowed\"k\n" +
+	"overflowed\"7\n" +
+	"\fTopicRestore\x12'\n" +
+	"\x0fschemas_unknown\x18\x01 \x01(\bR\x0eschemasUnknown\"k\n" +
 	"\x13CreateTopicResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12#\n" +
 	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\":\n" +
 	"\x11ListTopicsRequest\x12%\n" +
-	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xeb\x03\n" +
+	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xac\x04\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -9155,12 +9297,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"was_tiered\x18\t \x01(\bR\twasTiered\x12\x1a\n" +
 	"\binternal\x18\n" +
-	" \x01(\bR\binternal\x1aD\n" +
+	" \x01(\bR\binternal\x12?\n" +
+	"\rrestore_state\x18\v \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreState\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"H\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +
 	"\x12ListTopicsResponse\x122\n" +
-	"\x06topics\x18\x01 \x03(\v2\x1a.multiraft.v1.TopicSummaryR\x06topics\"\x16\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1a.multiraft.v1.TopicSummaryR\x06topics\x12'\n" +
+	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"\x16\n" +
 	"\x14ClusterStatusRequest\"\x91\x02\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
@@ -9635,7 +9779,11 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"topRequest\x1a?\n" +
 	"\x11RequestRatesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01*\xce\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01*d\n" +
+	"\fRestoreState\x12\x1d\n" +
+	"\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15RESTORE_STATE_RUNNING\x10\x01\x12\x1a\n" +
+	"\x16RESTORE_STATE_FINISHED\x10\x02*\xce\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_ROLE_FOLLOWER\x10\x01\x12\x1e\n" +
@@ -9720,292 +9868,297 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_admin_proto_rawDescData
 }
 
-var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_multiraft_v1_admin_proto_goTypes = []any{
-	(ReplicaRole)(0),                        // 0: multiraft.v1.ReplicaRole
-	(MemberState)(0),                        // 1: multiraft.v1.MemberState
-	(DiskSpace)(0),                          // 2: multiraft.v1.DiskSpace
-	(AutomaticMoveReason)(0),                // 3: multiraft.v1.AutomaticMoveReason
-	(*DescribeRegistryRequest)(nil),         // 4: multiraft.v1.DescribeRegistryRequest
-	(*DescribeRegistryResponse)(nil),        // 5: multiraft.v1.DescribeRegistryResponse
-	(*DeleteRecordsRequest)(nil),            // 6: multiraft.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),           // 7: multiraft.v1.DeleteRecordsResponse
-	(*GetTraceRequest)(nil),                 // 8: multiraft.v1.GetTraceRequest
-	(*TraceSpan)(nil),                       // 9: multiraft.v1.TraceSpan
-	(*TraceAttribute)(nil),                  // 10: multiraft.v1.TraceAttribute
-	(*GetTraceResponse)(nil),                // 11: multiraft.v1.GetTraceResponse
-	(*CreateTopicRequest)(nil),              // 12: multiraft.v1.CreateTopicRequest
-	(*MirrorSource)(nil),                    // 13: multiraft.v1.MirrorSource
-	(*MirrorSelection)(nil),                 // 14: multiraft.v1.MirrorSelection
-	(*NameFilter)(nil),                      // 15: multiraft.v1.NameFilter
-	(*ReplicaAssignment)(nil),               // 16: multiraft.v1.ReplicaAssignment
-	(*TopicSetting)(nil),                    // 17: multiraft.v1.TopicSetting
-	(*Retention)(nil),                       // 18: multiraft.v1.Retention
-	(*AlterTopicRequest)(nil),               // 19: multiraft.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),              // 20: multiraft.v1.AlterTopicResponse
-	(*AddPartitionsRequest)(nil),            // 21: multiraft.v1.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),           // 22: multiraft.v1.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),              // 23: multiraft.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),             // 24: multiraft.v1.DeleteTopicResponse
-	(*UndeleteTopicRequest)(nil),            // 25: multiraft.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),           // 26: multiraft.v1.UndeleteTopicResponse
-	(*ListDeletedTopicsRequest)(nil),        // 27: multiraft.v1.ListDeletedTopicsRequest
-	(*DeletedTopicSummary)(nil),             // 28: multiraft.v1.DeletedTopicSummary
-	(*ListDeletedTopicsResponse)(nil),       // 29: multiraft.v1.ListDeletedTopicsResponse
-	(*KeepDeletedTopicsRequest)(nil),        // 30: multiraft.v1.KeepDeletedTopicsRequest
-	(*KeepDeletedTopicsResponse)(nil),       // 31: multiraft.v1.KeepDeletedTopicsResponse
-	(*DescribeClusterDefaultsRequest)(nil),  // 32: multiraft.v1.DescribeClusterDefaultsRequest
-	(*DescribeClusterDefaultsResponse)(nil), // 33: multiraft.v1.DescribeClusterDefaultsResponse
-	(*AlterClusterDefaultsRequest)(nil),     // 34: multiraft.v1.AlterClusterDefaultsRequest
-	(*AlterClusterDefaultsResponse)(nil),    // 35: multiraft.v1.AlterClusterDefaultsResponse
-	(*AutoCreateBlock)(nil),                 // 36: multiraft.v1.AutoCreateBlock
-	(*ListAutoCreateBlocksRequest)(nil),     // 37: multiraft.v1.ListAutoCreateBlocksRequest
-	(*ListAutoCreateBlocksResponse)(nil),    // 38: multiraft.v1.ListAutoCreateBlocksResponse
-	(*UnblockAutoCreateRequest)(nil),        // 39: multiraft.v1.UnblockAutoCreateRequest
-	(*UnblockAutoCreateResponse)(nil),       // 40: multiraft.v1.UnblockAutoCreateResponse
-	(*BlockAutoCreateRequest)(nil),          // 41: multiraft.v1.BlockAutoCreateRequest
-	(*BlockAutoCreateResponse)(nil),         // 42: multiraft.v1.BlockAutoCreateResponse
-	(*CreateTopicResponse)(nil),             // 43: multiraft.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),               // 44: multiraft.v1.ListTopicsRequest
-	(*TopicSummary)(nil),                    // 45: multiraft.v1.TopicSummary
-	(*ListTopicsResponse)(nil),              // 46: multiraft.v1.ListTopicsResponse
-	(*ClusterStatusRequest)(nil),            // 47: multiraft.v1.ClusterStatusRequest
-	(*NodeInfo)(nil),                        // 48: multiraft.v1.NodeInfo
-	(*ClusterStatusResponse)(nil),           // 49: multiraft.v1.ClusterStatusResponse
-	(*ClusterHealthRequest)(nil),            // 50: multiraft.v1.ClusterHealthRequest
-	(*HealthReason)(nil),                    // 51: multiraft.v1.HealthReason
-	(*ClusterHealthResponse)(nil),           // 52: multiraft.v1.ClusterHealthResponse
-	(*DescribeGroupRequest)(nil),            // 53: multiraft.v1.DescribeGroupRequest
-	(*ReplicaStatus)(nil),                   // 54: multiraft.v1.ReplicaStatus
-	(*CopyProgress)(nil),                    // 55: multiraft.v1.CopyProgress
-	(*OldestTransaction)(nil),               // 56: multiraft.v1.OldestTransaction
-	(*ReplicaDetail)(nil),                   // 57: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),                  // 58: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                    // 59: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),           // 60: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                       // 61: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),               // 62: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),              // 63: multiraft.v1.NodeStatusResponse
-	(*InvalidRecordProducer)(nil),           // 64: multiraft.v1.InvalidRecordProducer
-	(*IdentityProviderStatus)(nil),          // 65: multiraft.v1.IdentityProviderStatus
-	(*FailedLogins)(nil),                    // 66: multiraft.v1.FailedLogins
-	(*LimitUsage)(nil),                      // 67: multiraft.v1.LimitUsage
-	(*ImpairedLink)(nil),                    // 68: multiraft.v1.ImpairedLink
-	(*NodeActivity)(nil),                    // 69: multiraft.v1.NodeActivity
-	(*Backlog)(nil),                         // 70: multiraft.v1.Backlog
-	(*SealingStatus)(nil),                   // 71: multiraft.v1.SealingStatus
-	(*SetSealingRequest)(nil),               // 72: multiraft.v1.SetSealingRequest
-	(*SetSealingResponse)(nil),              // 73: multiraft.v1.SetSealingResponse
-	(*RegisterNodeRequest)(nil),             // 74: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),            // 75: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),                 // 76: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),                // 77: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),                // 78: multiraft.v1.DrainNodeRequest
-	(*DemoteNodeRequest)(nil),               // 79: multiraft.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),              // 80: multiraft.v1.DemoteNodeResponse
-	(*DrainNodeResponse)(nil),               // 81: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),               // 82: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),              // 83: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),          // 84: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),         // 85: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),                  // 86: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),                 // 87: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),            // 88: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),           // 89: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),           // 90: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),          // 91: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),      // 92: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                   // 93: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),                  // 94: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),                 // 95: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),     // 96: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),           // 97: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),          // 98: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),          // 99: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),         // 100: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),          // 101: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),         // 102: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                     // 103: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),          // 104: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),         // 105: multiraft.v1.DropCorruptPackResponse
-	(*PartitionTiering)(nil),                // 106: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 107: multiraft.v1.RemoteStorageStatus
-	(*RemoteObject)(nil),                    // 108: multiraft.v1.RemoteObject
-	(*VerifyRemoteObjectsRequest)(nil),      // 109: multiraft.v1.VerifyRemoteObjectsRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 110: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageRequest)(nil),       // 111: multiraft.v1.ClaimRemoteStorageRequest
-	(*ClaimRemoteStorageResponse)(nil),      // 112: multiraft.v1.ClaimRemoteStorageResponse
-	(*FindRemoteObjectRequest)(nil),         // 113: multiraft.v1.FindRemoteObjectRequest
-	(*FindRemoteObjectResponse)(nil),        // 114: multiraft.v1.FindRemoteObjectResponse
-	(*ListClientsRequest)(nil),              // 115: multiraft.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),             // 116: multiraft.v1.ListClientsResponse
-	(*ClientUsage)(nil),                     // 117: multiraft.v1.ClientUsage
-	nil,                                     // 118: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 119: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 120: multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	nil,                                     // 121: multiraft.v1.ClientUsage.RequestRatesEntry
+	(RestoreState)(0),                       // 0: multiraft.v1.RestoreState
+	(ReplicaRole)(0),                        // 1: multiraft.v1.ReplicaRole
+	(MemberState)(0),                        // 2: multiraft.v1.MemberState
+	(DiskSpace)(0),                          // 3: multiraft.v1.DiskSpace
+	(AutomaticMoveReason)(0),                // 4: multiraft.v1.AutomaticMoveReason
+	(*DescribeRegistryRequest)(nil),         // 5: multiraft.v1.DescribeRegistryRequest
+	(*DescribeRegistryResponse)(nil),        // 6: multiraft.v1.DescribeRegistryResponse
+	(*DeleteRecordsRequest)(nil),            // 7: multiraft.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),           // 8: multiraft.v1.DeleteRecordsResponse
+	(*GetTraceRequest)(nil),                 // 9: multiraft.v1.GetTraceRequest
+	(*TraceSpan)(nil),                       // 10: multiraft.v1.TraceSpan
+	(*TraceAttribute)(nil),                  // 11: multiraft.v1.TraceAttribute
+	(*GetTraceResponse)(nil),                // 12: multiraft.v1.GetTraceResponse
+	(*CreateTopicRequest)(nil),              // 13: multiraft.v1.CreateTopicRequest
+	(*MirrorSource)(nil),                    // 14: multiraft.v1.MirrorSource
+	(*MirrorSelection)(nil),                 // 15: multiraft.v1.MirrorSelection
+	(*NameFilter)(nil),                      // 16: multiraft.v1.NameFilter
+	(*ReplicaAssignment)(nil),               // 17: multiraft.v1.ReplicaAssignment
+	(*TopicSetting)(nil),                    // 18: multiraft.v1.TopicSetting
+	(*Retention)(nil),                       // 19: multiraft.v1.Retention
+	(*AlterTopicRequest)(nil),               // 20: multiraft.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),              // 21: multiraft.v1.AlterTopicResponse
+	(*AddPartitionsRequest)(nil),            // 22: multiraft.v1.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),           // 23: multiraft.v1.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),              // 24: multiraft.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),             // 25: multiraft.v1.DeleteTopicResponse
+	(*UndeleteTopicRequest)(nil),            // 26: multiraft.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),           // 27: multiraft.v1.UndeleteTopicResponse
+	(*ListDeletedTopicsRequest)(nil),        // 28: multiraft.v1.ListDeletedTopicsRequest
+	(*DeletedTopicSummary)(nil),             // 29: multiraft.v1.DeletedTopicSummary
+	(*ListDeletedTopicsResponse)(nil),       // 30: multiraft.v1.ListDeletedTopicsResponse
+	(*KeepDeletedTopicsRequest)(nil),        // 31: multiraft.v1.KeepDeletedTopicsRequest
+	(*KeepDeletedTopicsResponse)(nil),       // 32: multiraft.v1.KeepDeletedTopicsResponse
+	(*DescribeClusterDefaultsRequest)(nil),  // 33: multiraft.v1.DescribeClusterDefaultsRequest
+	(*DescribeClusterDefaultsResponse)(nil), // 34: multiraft.v1.DescribeClusterDefaultsResponse
+	(*AlterClusterDefaultsRequest)(nil),     // 35: multiraft.v1.AlterClusterDefaultsRequest
+	(*AlterClusterDefaultsResponse)(nil),    // 36: multiraft.v1.AlterClusterDefaultsResponse
+	(*AutoCreateBlock)(nil),                 // 37: multiraft.v1.AutoCreateBlock
+	(*ListAutoCreateBlocksRequest)(nil),     // 38: multiraft.v1.ListAutoCreateBlocksRequest
+	(*ListAutoCreateBlocksResponse)(nil),    // 39: multiraft.v1.ListAutoCreateBlocksResponse
+	(*UnblockAutoCreateRequest)(nil),        // 40: multiraft.v1.UnblockAutoCreateRequest
+	(*UnblockAutoCreateResponse)(nil),       // 41: multiraft.v1.UnblockAutoCreateResponse
+	(*BlockAutoCreateRequest)(nil),          // 42: multiraft.v1.BlockAutoCreateRequest
+	(*BlockAutoCreateResponse)(nil),         // 43: multiraft.v1.BlockAutoCreateResponse
+	(*TopicRestore)(nil),                    // 44: multiraft.v1.TopicRestore
+	(*CreateTopicResponse)(nil),             // 45: multiraft.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),               // 46: multiraft.v1.ListTopicsRequest
+	(*TopicSummary)(nil),                    // 47: multiraft.v1.TopicSummary
+	(*ListTopicsResponse)(nil),              // 48: multiraft.v1.ListTopicsResponse
+	(*ClusterStatusRequest)(nil),            // 49: multiraft.v1.ClusterStatusRequest
+	(*NodeInfo)(nil),                        // 50: multiraft.v1.NodeInfo
+	(*ClusterStatusResponse)(nil),           // 51: multiraft.v1.ClusterStatusResponse
+	(*ClusterHealthRequest)(nil),            // 52: multiraft.v1.ClusterHealthRequest
+	(*HealthReason)(nil),                    // 53: multiraft.v1.HealthReason
+	(*ClusterHealthResponse)(nil),           // 54: multiraft.v1.ClusterHealthResponse
+	(*DescribeGroupRequest)(nil),            // 55: multiraft.v1.DescribeGroupRequest
+	(*ReplicaStatus)(nil),                   // 56: multiraft.v1.ReplicaStatus
+	(*CopyProgress)(nil),                    // 57: multiraft.v1.CopyProgress
+	(*OldestTransaction)(nil),               // 58: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                   // 59: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),                  // 60: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                    // 61: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),           // 62: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                       // 63: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),               // 64: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),              // 65: multiraft.v1.NodeStatusResponse
+	(*InvalidRecordProducer)(nil),           // 66: multiraft.v1.InvalidRecordProducer
+	(*IdentityProviderStatus)(nil),          // 67: multiraft.v1.IdentityProviderStatus
+	(*FailedLogins)(nil),                    // 68: multiraft.v1.FailedLogins
+	(*LimitUsage)(nil),                      // 69: multiraft.v1.LimitUsage
+	(*ImpairedLink)(nil),                    // 70: multiraft.v1.ImpairedLink
+	(*NodeActivity)(nil),                    // 71: multiraft.v1.NodeActivity
+	(*Backlog)(nil),                         // 72: multiraft.v1.Backlog
+	(*SealingStatus)(nil),                   // 73: multiraft.v1.SealingStatus
+	(*SetSealingRequest)(nil),               // 74: multiraft.v1.SetSealingRequest
+	(*SetSealingResponse)(nil),              // 75: multiraft.v1.SetSealingResponse
+	(*RegisterNodeRequest)(nil),             // 76: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),            // 77: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),                 // 78: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),                // 79: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),                // 80: multiraft.v1.DrainNodeRequest
+	(*DemoteNodeRequest)(nil),               // 81: multiraft.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),              // 82: multiraft.v1.DemoteNodeResponse
+	(*DrainNodeResponse)(nil),               // 83: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),               // 84: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),              // 85: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),          // 86: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),         // 87: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),                  // 88: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),                 // 89: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),            // 90: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),           // 91: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),           // 92: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),          // 93: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),      // 94: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                   // 95: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),                  // 96: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),                 // 97: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),     // 98: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),           // 99: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),          // 100: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),          // 101: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),         // 102: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),          // 103: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),         // 104: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                     // 105: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),          // 106: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),         // 107: multiraft.v1.DropCorruptPackResponse
+	(*PartitionTiering)(nil),                // 108: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 109: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 110: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 111: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 112: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 113: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 114: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 115: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 116: multiraft.v1.FindRemoteObjectResponse
+	(*ListClientsRequest)(nil),              // 117: multiraft.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),             // 118: multiraft.v1.ListClientsResponse
+	(*ClientUsage)(nil),                     // 119: multiraft.v1.ClientUsage
+	nil,                                     // 120: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 121: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 122: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	nil,                                     // 123: multiraft.v1.ClientUsage.RequestRatesEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
-	10,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
-	9,   // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
-	18,  // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
-	17,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	16,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	13,  // 5: multiraft.v1.CreateTopicRequest.mirror:type_name -> multiraft.v1.MirrorSource
-	14,  // 6: multiraft.v1.MirrorSource.selection:type_name -> multiraft.v1.MirrorSelection
-	15,  // 7: multiraft.v1.MirrorSelection.topics:type_name -> multiraft.v1.NameFilter
-	15,  // 8: multiraft.v1.MirrorSelection.groups:type_name -> multiraft.v1.NameFilter
-	17,  // 9: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	18,  // 10: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
-	17,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
-	16,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	28,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	118, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	17,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	119, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	36,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	36,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	18,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
-	17,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	120, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	45,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
-	48,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	51,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
-	51,  // 25: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
-	51,  // 26: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
-	0,   // 27: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	57,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	56,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	55,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	106, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
-	58,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	59,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
-	1,   // 34: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	54,  // 35: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	61,  // 36: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	115, // 37: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
-	54,  // 38: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	51,  // 39: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,   // 40: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	51,  // 41: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	51,  // 42: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	71,  // 43: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	69,  // 44: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	107, // 45: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	68,  // 46: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
-	67,  // 47: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
-	116, // 48: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
-	66,  // 49: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
-	51,  // 50: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
-	65,  // 51: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
-	64,  // 52: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
-	70,  // 53: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	70,  // 54: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	48,  // 55: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	55,  // 56: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	51,  // 57: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	51,  // 58: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	51,  // 59: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	55,  // 60: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	3,   // 61: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	93,  // 62: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	94,  // 63: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	94,  // 64: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	94,  // 65: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	95,  // 66: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	94,  // 67: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
-	103, // 68: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	103, // 69: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	108, // 70: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	108, // 71: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	108, // 72: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	117, // 73: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	117, // 74: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	121, // 75: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	12,  // 76: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	19,  // 77: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	21,  // 78: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	23,  // 79: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	25,  // 80: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	27,  // 81: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	30,  // 82: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	32,  // 83: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	34,  // 84: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	37,  // 85: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	39,  // 86: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	41,  // 87: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	44,  // 88: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	47,  // 89: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	50,  // 90: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	53,  // 91: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	62,  // 92: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	74,  // 93: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	76,  // 94: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	78,  // 95: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	79,  // 96: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	82,  // 97: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	84,  // 98: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	86,  // 99: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	88,  // 100: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	90,  // 101: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	92,  // 102: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	97,  // 103: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	72,  // 104: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	99,  // 105: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	109, // 106: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	113, // 107: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	111, // 108: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	101, // 109: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	104, // 110: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	6,   // 111: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	8,   // 112: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	115, // 113: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	4,   // 114: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
-	43,  // 115: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	20,  // 116: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	22,  // 117: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	24,  // 118: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	26,  // 119: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	29,  // 120: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	31,  // 121: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	33,  // 122: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	35,  // 123: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	38,  // 124: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	40,  // 125: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	42,  // 126: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	46,  // 127: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	49,  // 128: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	52,  // 129: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	60,  // 130: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	63,  // 131: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	75,  // 132: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	77,  // 133: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	81,  // 134: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	80,  // 135: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	83,  // 136: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	85,  // 137: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	87,  // 138: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	89,  // 139: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	91,  // 140: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	96,  // 141: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	98,  // 142: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	73,  // 143: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	100, // 144: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	110, // 145: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	114, // 146: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	112, // 147: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	102, // 148: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	105, // 149: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	7,   // 150: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	11,  // 151: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	116, // 152: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	5,   // 153: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
-	115, // [115:154] is the sub-list for method output_type
-	76,  // [76:115] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	11,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
+	10,  // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
+	19,  // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
+	18,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	17,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	14,  // 5: multiraft.v1.CreateTopicRequest.mirror:type_name -> multiraft.v1.MirrorSource
+	44,  // 6: multiraft.v1.CreateTopicRequest.restore:type_name -> multiraft.v1.TopicRestore
+	15,  // 7: multiraft.v1.MirrorSource.selection:type_name -> multiraft.v1.MirrorSelection
+	16,  // 8: multiraft.v1.MirrorSelection.topics:type_name -> multiraft.v1.NameFilter
+	16,  // 9: multiraft.v1.MirrorSelection.groups:type_name -> multiraft.v1.NameFilter
+	18,  // 10: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	0,   // 11: multiraft.v1.AlterTopicRequest.restore_state:type_name -> multiraft.v1.RestoreState
+	19,  // 12: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
+	18,  // 13: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
+	17,  // 14: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	29,  // 15: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
+	120, // 16: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	18,  // 17: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
+	121, // 18: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	37,  // 19: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	37,  // 20: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	19,  // 21: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
+	18,  // 22: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
+	122, // 23: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	0,   // 24: multiraft.v1.TopicSummary.restore_state:type_name -> multiraft.v1.RestoreState
+	47,  // 25: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
+	50,  // 26: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	53,  // 27: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
+	53,  // 28: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
+	53,  // 29: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
+	1,   // 30: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
+	59,  // 31: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	58,  // 32: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	57,  // 33: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
+	108, // 34: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	60,  // 35: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	61,  // 36: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	2,   // 37: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
+	56,  // 38: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	63,  // 39: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	117, // 40: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
+	56,  // 41: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	53,  // 42: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	3,   // 43: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	53,  // 44: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 45: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
+	73,  // 46: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	71,  // 47: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	109, // 48: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	70,  // 49: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	69,  // 50: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
+	118, // 51: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
+	68,  // 52: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
+	53,  // 53: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
+	67,  // 54: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
+	66,  // 55: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
+	72,  // 56: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	72,  // 57: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	50,  // 58: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	57,  // 59: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	53,  // 60: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	53,  // 61: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	53,  // 62: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	57,  // 63: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	4,   // 64: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	95,  // 65: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	96,  // 66: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	96,  // 67: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	96,  // 68: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	97,  // 69: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	96,  // 70: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	105, // 71: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	105, // 72: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	110, // 73: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	110, // 74: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	110, // 75: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	119, // 76: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	119, // 77: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	123, // 78: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	13,  // 79: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	20,  // 80: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	22,  // 81: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	24,  // 82: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	26,  // 83: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	28,  // 84: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	31,  // 85: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	33,  // 86: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	35,  // 87: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	38,  // 88: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	40,  // 89: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	42,  // 90: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	46,  // 91: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	49,  // 92: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	52,  // 93: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	55,  // 94: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	64,  // 95: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	76,  // 96: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	78,  // 97: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	80,  // 98: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	81,  // 99: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	84,  // 100: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	86,  // 101: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	88,  // 102: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	90,  // 103: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	92,  // 104: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	94,  // 105: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	99,  // 106: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	74,  // 107: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	101, // 108: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	111, // 109: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	115, // 110: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	113, // 111: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	103, // 112: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	106, // 113: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	7,   // 114: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	9,   // 115: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	117, // 116: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	5,   // 117: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
+	45,  // 118: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	21,  // 119: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	23,  // 120: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	25,  // 121: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	27,  // 122: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	30,  // 123: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	32,  // 124: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	34,  // 125: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	36,  // 126: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	39,  // 127: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	41,  // 128: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	43,  // 129: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	48,  // 130: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	51,  // 131: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	54,  // 132: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	62,  // 133: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	65,  // 134: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	77,  // 135: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	79,  // 136: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	83,  // 137: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	82,  // 138: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	85,  // 139: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	87,  // 140: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	89,  // 141: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	91,  // 142: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	93,  // 143: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	98,  // 144: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	100, // 145: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	75,  // 146: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	102, // 147: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	112, // 148: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	116, // 149: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	114, // 150: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	104, // 151: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	107, // 152: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	8,   // 153: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	12,  // 154: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	118, // 155: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	6,   // 156: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
+	118, // [118:157] is the sub-list for method output_type
+	79,  // [79:118] is the sub-list for method input_type
+	79,  // [79:79] is the sub-list for extension type_name
+	79,  // [79:79] is the sub-list for extension extendee
+	0,   // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -10035,14 +10188,14 @@ func file_multiraft_v1_admin_proto_init() {
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[95].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[96].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   118,
+			NumEnums:      5,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -391,8 +391,13 @@ type AppendItem struct {
 	// If present, the node stores the item only if the partition's high watermark equals this value.
 	// Otherwise the item fails with OFFSET_IN_USE.
 	ExpectedOffset *int64 `protobuf:"varint,11,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Time at which the source of a restore or a mirror stored the batch, in Unix milliseconds, or 0.
+	// The partition uses it as the append time, but no earlier than the append time of the previous
+	// batch and no later than the current time. The item must also set keep_offsets. Requires cluster
+	// version 12.
+	AppendTimeMs  int64 `protobuf:"varint,13,opt,name=append_time_ms,json=appendTimeMs,proto3" json:"append_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendItem) Reset() {
@@ -518,6 +523,13 @@ func (x *AppendItem) GetTransactionalId() string {
 func (x *AppendItem) GetExpectedOffset() int64 {
 	if x != nil && x.ExpectedOffset != nil {
 		return *x.ExpectedOffset
+	}
+	return 0
+}
+
+func (x *AppendItem) GetAppendTimeMs() int64 {
+	if x != nil {
+		return x.AppendTimeMs
 	}
 	return 0
 }
@@ -1838,8 +1850,13 @@ type DescribeResponse struct {
 	// The value of leaders.preference that applies, from the topic or the cluster-wide default. Empty if
 	// no rack is preferred.
 	LeaderPreference string `protobuf:"bytes,95,opt,name=leader_preference,json=leaderPreference,proto3" json:"leader_preference,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether a restore created the topic, and whether that restore has finished.
+	RestoreState RestoreState `protobuf:"varint,96,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
+	// Time at which the pause of time-based retention ends, in Unix milliseconds, or 0 if there is no
+	// pause. Retention pauses after an undelete, and during and after a restore.
+	RetentionPausedUntilMs int64 `protobuf:"varint,97,opt,name=retention_paused_until_ms,json=retentionPausedUntilMs,proto3" json:"retention_paused_until_ms,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -1984,6 +2001,20 @@ func (x *DescribeResponse) GetLeaderPreference() string {
 	return ""
 }
 
+func (x *DescribeResponse) GetRestoreState() RestoreState {
+	if x != nil {
+		return x.RestoreState
+	}
+	return RestoreState_RESTORE_STATE_UNSPECIFIED
+}
+
+func (x *DescribeResponse) GetRetentionPausedUntilMs() int64 {
+	if x != nil {
+		return x.RetentionPausedUntilMs
+	}
+	return 0
+}
+
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_log_proto_rawDesc = "" +
@@ -2006,7 +2037,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x06_value\"<\n" +
 	"\n" +
 	"RecordList\x12.\n" +
-	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\xf9\x03\n" +
+	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\x9f\x04\n" +
 	"\n" +
 	"AppendItem\x12\x1d\n" +
 	"\n" +
@@ -2022,7 +2053,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\fkeep_offsets\x18\t \x01(\bR\vkeepOffsets\x12)\n" +
 	"\x10transactional_id\x18\n" +
 	" \x01(\tR\x0ftransactionalId\x12,\n" +
-	"\x0fexpected_offset\x18\v \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01B\t\n" +
+	"\x0fexpected_offset\x18\v \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12$\n" +
+	"\x0eappend_time_ms\x18\r \x01(\x03R\fappendTimeMsB\t\n" +
 	"\acontentB\x14\n" +
 	"\x12_first_sent_ms_agoB\x12\n" +
 	"\x10_expected_offset\"\xd3\x01\n" +
@@ -2133,7 +2165,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\x9a\x06\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\x96\a\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2156,7 +2188,9 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x0fbatch_bytes_max\x18] \x01(\rR\rbatchBytesMax\x12\x1d\n" +
 	"\n" +
 	"was_tiered\x18^ \x01(\bR\twasTiered\x12+\n" +
-	"\x11leader_preference\x18_ \x01(\tR\x10leaderPreference\x1aD\n" +
+	"\x11leader_preference\x18_ \x01(\tR\x10leaderPreference\x12?\n" +
+	"\rrestore_state\x18` \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreState\x129\n" +
+	"\x19retention_paused_until_ms\x18a \x01(\x03R\x16retentionPausedUntilMs\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*J\n" +
@@ -2213,6 +2247,7 @@ var file_multiraft_v1_log_proto_goTypes = []any{
 	nil,                          // 22: multiraft.v1.DescribeResponse.RetentionDefaultsEntry
 	(*PartitionTiering)(nil),     // 23: multiraft.v1.PartitionTiering
 	(*TopicSetting)(nil),         // 24: multiraft.v1.TopicSetting
+	(RestoreState)(0),            // 25: multiraft.v1.RestoreState
 }
 var file_multiraft_v1_log_proto_depIdxs = []int32{
 	3,  // 0: multiraft.v1.Record.headers:type_name -> multiraft.v1.Header
@@ -2233,21 +2268,22 @@ var file_multiraft_v1_log_proto_depIdxs = []int32{
 	19, // 15: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
 	24, // 16: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
 	22, // 17: multiraft.v1.DescribeResponse.retention_defaults:type_name -> multiraft.v1.DescribeResponse.RetentionDefaultsEntry
-	1,  // 18: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
-	10, // 19: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
-	12, // 20: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
-	14, // 21: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
-	17, // 22: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
-	2,  // 23: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
-	11, // 24: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
-	13, // 25: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
-	15, // 26: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
-	20, // 27: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
-	23, // [23:28] is the sub-list for method output_type
-	18, // [18:23] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	25, // 18: multiraft.v1.DescribeResponse.restore_state:type_name -> multiraft.v1.RestoreState
+	1,  // 19: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
+	10, // 20: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
+	12, // 21: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
+	14, // 22: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
+	17, // 23: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
+	2,  // 24: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
+	11, // 25: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
+	13, // 26: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
+	15, // 27: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
+	20, // 28: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
+	24, // [24:29] is the sub-list for method output_type
+	19, // [19:24] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_log_proto_init() }

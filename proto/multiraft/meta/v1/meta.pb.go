@@ -4058,7 +4058,9 @@ type CreateTopic struct {
 	// version 9.
 	Assignments []*ReplicaAssignment `protobuf:"bytes,9,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	// If set, the topic follows a source. Since version 9.
-	Mirror        *Mirror `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Mirror *Mirror `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Set if a restore creates the topic. Since version 12.
+	Restore       *TopicRestore `protobuf:"bytes,11,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4159,6 +4161,13 @@ func (x *CreateTopic) GetAssignments() []*ReplicaAssignment {
 func (x *CreateTopic) GetMirror() *Mirror {
 	if x != nil {
 		return x.Mirror
+	}
+	return nil
+}
+
+func (x *CreateTopic) GetRestore() *TopicRestore {
+	if x != nil {
+		return x.Restore
 	}
 	return nil
 }
@@ -4377,7 +4386,10 @@ type AlterTopic struct {
 	Settings []*TopicSetting `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
 	// New value of TopicConfig.compacting. If absent, the field changes only when the cleanup policy
 	// does. Since version 8.
-	Compacting    *bool `protobuf:"varint,6,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
+	Compacting *bool `protobuf:"varint,6,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
+	// If set, the command changes only time_ms and finished (never to false) of Topic.restore. Since
+	// version 12.
+	Restore       *TopicRestore `protobuf:"bytes,7,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4452,6 +4464,13 @@ func (x *AlterTopic) GetCompacting() bool {
 		return *x.Compacting
 	}
 	return false
+}
+
+func (x *AlterTopic) GetRestore() *TopicRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
 }
 
 // DeleteTopic deletes a topic and frees its name immediately. Unless DeleteTopic.waits is true, the
@@ -5830,8 +5849,10 @@ type Topic struct {
 	WasCompacted bool `protobuf:"varint,11,opt,name=was_compacted,json=wasCompacted,proto3" json:"was_compacted,omitempty"`
 	// True for the topic __consumer_offsets that the nodes write. Since version 11.
 	IsOffsetsTopic bool `protobuf:"varint,12,opt,name=is_offsets_topic,json=isOffsetsTopic,proto3" json:"is_offsets_topic,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if a restore created the topic. Since version 12.
+	Restore       *TopicRestore `protobuf:"bytes,13,opt,name=restore,proto3" json:"restore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -5946,6 +5967,13 @@ func (x *Topic) GetIsOffsetsTopic() bool {
 		return x.IsOffsetsTopic
 	}
 	return false
+}
+
+func (x *Topic) GetRestore() *TopicRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
 }
 
 // Allocators holds the next free IDs. Stored in the state machine.
@@ -6089,6 +6117,70 @@ func (x *Membership) GetTargetId() uint64 {
 	return 0
 }
 
+// TopicRestore describes the restore that created a topic.
+type TopicRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Time at which the restore last reported its state, in Unix milliseconds.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// True if the restore has finished.
+	Finished bool `protobuf:"varint,2,opt,name=finished,proto3" json:"finished,omitempty"`
+	// True if the records may use schema IDs that the restore did not add to the schema registry.
+	SchemasUnknown bool `protobuf:"varint,3,opt,name=schemas_unknown,json=schemasUnknown,proto3" json:"schemas_unknown,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TopicRestore) Reset() {
+	*x = TopicRestore{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicRestore) ProtoMessage() {}
+
+func (x *TopicRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicRestore.ProtoReflect.Descriptor instead.
+func (*TopicRestore) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *TopicRestore) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *TopicRestore) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+func (x *TopicRestore) GetSchemasUnknown() bool {
+	if x != nil {
+		return x.SchemasUnknown
+	}
+	return false
+}
+
 // Entry is the cut of one topic.
 type PromoteMirrors_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6102,7 +6194,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[70]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6206,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[70]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6460,7 +6552,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"e\n" +
 	"\fRegisterNode\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.multiraft.meta.v1.NodeR\x04node\x12(\n" +
-	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\x89\x03\n" +
+	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\xc4\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -6476,7 +6568,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"autoCreate\x12F\n" +
 	"\vassignments\x18\t \x03(\v2$.multiraft.meta.v1.ReplicaAssignmentR\vassignments\x121\n" +
 	"\x06mirror\x18\n" +
-	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\")\n" +
+	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\x129\n" +
+	"\arestore\x18\v \x01(\v2\x1f.multiraft.meta.v1.TopicRestoreR\arestore\")\n" +
 	"\x11ReplicaAssignment\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"\x81\x03\n" +
 	"\vTopicConfig\x12!\n" +
@@ -6495,7 +6588,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xc1\x02\n" +
+	"\x06_value\"\xfc\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12&\n" +
@@ -6505,7 +6598,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\bsettings\x18\x05 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\x12#\n" +
 	"\n" +
 	"compacting\x18\x06 \x01(\bH\x03R\n" +
-	"compacting\x88\x01\x01B\x0f\n" +
+	"compacting\x88\x01\x01\x129\n" +
+	"\arestore\x18\a \x01(\v2\x1f.multiraft.meta.v1.TopicRestoreR\arestoreB\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
 	"\t_replicasB\r\n" +
@@ -6608,7 +6702,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\amembers\x18\a \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\amembers\x12#\n" +
 	"\rreplicas_wish\x18\b \x01(\x04R\freplicasWish\x12\x16\n" +
 	"\x06pinned\x18\t \x01(\bR\x06pinned\x12*\n" +
-	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\xd6\x03\n" +
+	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\x91\x04\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12<\n" +
@@ -6625,7 +6719,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06mirror\x18\n" +
 	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\x12#\n" +
 	"\rwas_compacted\x18\v \x01(\bR\fwasCompacted\x12(\n" +
-	"\x10is_offsets_topic\x18\f \x01(\bR\x0eisOffsetsTopic\"\x99\x01\n" +
+	"\x10is_offsets_topic\x18\f \x01(\bR\x0eisOffsetsTopic\x129\n" +
+	"\arestore\x18\r \x01(\v2\x1f.multiraft.meta.v1.TopicRestoreR\arestore\"\x99\x01\n" +
 	"\n" +
 	"Allocators\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x19\n" +
@@ -6637,7 +6732,11 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x126\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\breplicas\x12\x1b\n" +
-	"\ttarget_id\x18\x02 \x01(\x04R\btargetId*L\n" +
+	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"l\n" +
+	"\fTopicRestore\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1a\n" +
+	"\bfinished\x18\x02 \x01(\bR\bfinished\x12'\n" +
+	"\x0fschemas_unknown\x18\x03 \x01(\bR\x0eschemasUnknown*L\n" +
 	"\bDemotion\x12\x18\n" +
 	"\x14DEMOTION_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDEMOTION_MANUAL\x10\x01\x12\x11\n" +
@@ -6667,7 +6766,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(Demotion)(0),                // 0: multiraft.meta.v1.Demotion
 	(NodeState)(0),               // 1: multiraft.meta.v1.NodeState
@@ -6740,11 +6839,12 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*Topic)(nil),                // 68: multiraft.meta.v1.Topic
 	(*Allocators)(nil),           // 69: multiraft.meta.v1.Allocators
 	(*Membership)(nil),           // 70: multiraft.meta.v1.Membership
-	nil,                          // 71: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 72: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 73: multiraft.meta.v1.PromoteMirrors.Entry
-	nil,                          // 74: multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	nil,                          // 75: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	(*TopicRestore)(nil),         // 71: multiraft.meta.v1.TopicRestore
+	nil,                          // 72: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 73: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 74: multiraft.meta.v1.PromoteMirrors.Entry
+	nil,                          // 75: multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	nil,                          // 76: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	44, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
@@ -6781,10 +6881,10 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	4,  // 31: multiraft.meta.v1.Command.set_remote_storage:type_name -> multiraft.meta.v1.RemoteStorage
 	5,  // 32: multiraft.meta.v1.Command.date_purged_topic:type_name -> multiraft.meta.v1.PurgedTopic
 	59, // 33: multiraft.meta.v1.Command.set_demotion:type_name -> multiraft.meta.v1.SetDemotion
-	71, // 34: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	72, // 34: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
 	7,  // 35: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
 	8,  // 36: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	72, // 37: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	73, // 37: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
 	7,  // 38: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
 	10, // 39: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
 	8,  // 40: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
@@ -6794,11 +6894,11 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	15, // 44: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
 	15, // 45: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
 	13, // 46: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	73, // 47: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	74, // 47: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
 	16, // 48: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
 	20, // 49: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
 	48, // 50: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
-	74, // 51: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	75, // 51: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
 	68, // 52: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
 	30, // 53: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
 	30, // 54: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
@@ -6817,31 +6917,34 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	47, // 67: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
 	46, // 68: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
 	13, // 69: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	48, // 70: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	75, // 71: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
-	48, // 72: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	58, // 73: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	1,  // 74: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	2,  // 75: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	1,  // 76: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	0,  // 77: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
-	0,  // 78: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
-	63, // 79: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	2,  // 80: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	63, // 81: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	64, // 82: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	63, // 83: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	63, // 84: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	31, // 85: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	67, // 86: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	47, // 87: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	13, // 88: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	63, // 89: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	90, // [90:90] is the sub-list for method output_type
-	90, // [90:90] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	71, // 70: multiraft.meta.v1.CreateTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	48, // 71: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	76, // 72: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	48, // 73: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	71, // 74: multiraft.meta.v1.AlterTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	58, // 75: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	1,  // 76: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	2,  // 77: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	1,  // 78: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	0,  // 79: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
+	0,  // 80: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
+	63, // 81: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	2,  // 82: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	63, // 83: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	64, // 84: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	63, // 85: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	63, // 86: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	31, // 87: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	67, // 88: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	47, // 89: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	13, // 90: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	71, // 91: multiraft.meta.v1.Topic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	63, // 92: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	93, // [93:93] is the sub-list for method output_type
+	93, // [93:93] is the sub-list for method input_type
+	93, // [93:93] is the sub-list for extension type_name
+	93, // [93:93] is the sub-list for extension extendee
+	0,  // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -6902,7 +7005,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   73,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
