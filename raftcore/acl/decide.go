@@ -98,7 +98,7 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 
 		denied := false
 		for _, deny := range all {
-			denied = denied || deny.Deny && deny.appliesTo(caller, op) && deny.isSupersetOf(rule.Pattern)
+			denied = denied || deny.Deny && deny.appliesTo(caller, op) && deny.IsSupersetOf(rule.Pattern)
 		}
 
 		if !denied {
@@ -116,7 +116,7 @@ func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 		r.rulesOf(p).forEachRuleMatching(allow.Resource, func(deny Rule) bool {
 			overridden = overridden ||
 				deny.Deny && deny.Host == AnyHost && (deny.Operation == All || deny.Operation == allow.Operation) &&
-					deny.isSupersetOf(allow.Pattern)
+					deny.IsSupersetOf(allow.Pattern)
 			return !overridden
 		})
 	}

@@ -35,8 +35,8 @@ func (p Pattern) String() string {
 	return p.Kind.String() + ":" + p.Name
 }
 
-// isSupersetOf reports whether p matches every resource that other matches.
-func (p Pattern) isSupersetOf(other Pattern) bool {
+// IsSupersetOf reports whether p matches every resource that other matches.
+func (p Pattern) IsSupersetOf(other Pattern) bool {
 	switch {
 	case p.Kind != other.Kind:
 		return false

@@ -138,7 +138,9 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 }
 
 // undeleteTopic restores a deleted topic with its original ID, Raft groups and replicas.
-func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) undeleteTopic(
+	c *metav1.UndeleteTopic, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
 		return m.undeleteMissingTopicOutcome(c)
@@ -157,8 +159,9 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 		return refusedOutcome(err)
 	}
 
-	if c.GetRules() && t.GetName() != d.GetTopic().GetName() {
-		if err := m.accessHandler.copyTopicACLs(d, t.GetName(), b); err != nil {
+	if t.GetName() != d.GetTopic().GetName() {
+		rules := m.accessHandler.aclsForNewName(c, d, entryVersion)
+		if err := m.accessHandler.copyTopicACLs(rules, t.GetName(), b); err != nil {
 			return refusedOutcome(err)
 		}
 	}
@@ -224,18 +227,32 @@ func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	return id
 }
 
-// copyTopicACLs copies the ACLs on a deleted topic's old name to the new name under which it is
-// undeleted. It always copies Deny ACLs. It skips Allow ACLs that were created after the deletion,
-// because they were meant for a different topic that reuses the old name.
-func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string, b *store.Batch) error {
-	before := m.state.accessControl
-	var all []acl.Rule
-	for _, r := range before.RulesOn(d.GetTopic().GetName()) {
-		if r.Deny || m.idByACL[r] < d.GetNextRuleId() {
-			all = append(all, r)
-		}
-	}
+// aclsForNewName returns the ACLs that follow a topic that is undeleted under a new name. It skips the allow ACLs
+// that were created after the deletion, because they were meant for a different topic that reuses the old name.
+//
+// Since FeatureCompleteCopies, the deny ACLs follow even if the caller may not create ACLs, and so do those for a
+// prefix that does not match the new name.
+func (m *accessCommandHandler) aclsForNewName(
+	c *metav1.UndeleteTopic, d *metav1.DeletedTopic, entryVersion raftcore.Version,
+) []acl.Rule {
+	oldName, newName := topicPattern(d.GetTopic().GetName()), topicPattern(c.GetName())
+	keepsAllDenies := entryVersion.Has(raftcore.FeatureCompleteCopies)
 
+	return slices.DeleteFunc(m.state.accessControl.rules.List(), func(r acl.Rule) bool {
+		if r.Deny && keepsAllDenies {
+			return !r.Pattern.IsSupersetOf(oldName) || r.Pattern.IsSupersetOf(newName)
+		}
+		return !c.GetRules() || r.Pattern != oldName || !r.Deny && m.idByACL[r] >= d.GetNextRuleId()
+	})
+}
+
+func topicPattern(name string) acl.Pattern {
+	return acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: name}}
+}
+
+// copyTopicACLs adds a copy of each ACL for exactly the topic of the given name.
+func (m *accessCommandHandler) copyTopicACLs(all []acl.Rule, name string, b *store.Batch) error {
+	before := m.state.accessControl
 	if len(all) == 0 {
 		return nil
 	}
@@ -245,7 +262,7 @@ func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string
 
 	next := before.copyWithNextRevision()
 	for _, r := range all {
-		r.Pattern.Resource.Name = name
+		r.Pattern = topicPattern(name)
 		m.putACL(next, RuleToProto(r), b)
 	}
 
@@ -255,7 +272,7 @@ func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string
 
 // RulesOn returns the ACLs on exactly this topic name, excluding prefix and wildcard ACLs.
 func (a *Access) RulesOn(topic string) []acl.Rule {
-	only := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}}
+	only := topicPattern(topic)
 	return slices.DeleteFunc(a.rules.List(), func(r acl.Rule) bool { return r.Pattern != only })
 }
 

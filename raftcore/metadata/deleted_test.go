@@ -166,6 +166,37 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	}
 }
 
+func TestUndeleteUnderNewNameKeepsEveryDeny(t *testing.T) {
+	w := newLatestVersionFixture(t)
+	var rules []*metav1.Rule
+	for who, on := range map[string]acl.Pattern{
+		"exact":    topicPattern("t"),
+		"prefix":   {Resource: topicPattern("t").Resource, Prefixed: true},
+		"wildcard": topicPattern(acl.AnyName),
+		"other":    topicPattern("u"),
+	} {
+		rule := acl.Rule{Principal: "User:" + who, Host: "*", Operation: acl.Read, Pattern: on}
+		rules = append(rules, RuleToProto(rule))
+		rule.Deny = true
+		rules = append(rules, RuleToProto(rule))
+	}
+	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: rules}))
+	w.mustApplyCommand(softDeleteCmd(1, 5))
+
+	// The caller may not create ACLs.
+	w.mustApplyCommand(encodeCommand(&metav1.Command{
+		Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1, Name: "old"}},
+	}))
+
+	var got []string
+	for _, r := range w.machine.State().Access().RulesOn("old") {
+		got = append(got, fmt.Sprint(r.Principal, " ", r.Deny))
+	}
+	if want := []string{"User:exact true", "User:prefix true"}; !slices.Equal(got, want) {
+		t.Errorf("ACLs on the undeleted topic's new name = %v, want %v", got, want)
+	}
+}
+
 func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 	w := newLatestVersionFixture(t)
 	w.mustApplyCommand(softDeleteCmd(1, 0))

@@ -190,7 +190,7 @@ func (m *StateMachine) applyCommandSinceVersion6(
 
 	switch c := command.(type) {
 	case *metav1.Command_UndeleteTopic:
-		return m.undeleteTopic(c.UndeleteTopic, b)
+		return m.undeleteTopic(c.UndeleteTopic, entryVersion, b)
 	case *metav1.Command_DropDeleted:
 		return m.applyPurgeCommand(c.DropDeleted, b)
 	case *metav1.Command_DateDeletion:
