@@ -159,7 +159,7 @@ func (f *transactionBackupFixture) historyFiles() []string {
 // restore restores the backup to a new cluster. It returns a client and the values in "out".
 func (f *transactionBackupFixture) restore(until time.Time) (c *client.Client, values []string) {
 	c = openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
-	_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until, RewindConsumers: true})
+	_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until})
 	must(f, err)
 
 	r, err := c.NewReader(f.ctx, "out", client.ReadConfig{})
@@ -446,8 +446,7 @@ func TestBackupTxnConcurrentCopiers(t *testing.T) {
 	})
 }
 
-// A transaction must not move an unrelated consumer group unless the user asks for that.
-func TestBackupTxnUntilKeepsOffsets(t *testing.T) {
+func TestRestoreUntilRewindsByDefault(t *testing.T) {
 	withTransactionBackup(t, func(f *transactionBackupFixture) {
 		f.commitOffset("g", 5)
 		until := time.Now().Add(2 * time.Second).Truncate(time.Second)
@@ -455,16 +454,16 @@ func TestBackupTxnUntilKeepsOffsets(t *testing.T) {
 		f.begin("late", "out", 1)()
 		f.backUp()
 
-		var notes string
-		c := openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
-		options := backup.RestoreOptions{Dir: f.options.Dir, Until: until, Note: func(n string) { notes += n }}
-		_, err := backup.Restore(f.ctx, c, options)
-		must(f, err)
+		for noRewind, want := range map[bool]int64{false: 0, true: 5} {
+			c := openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
+			_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until, NoRewind: noRewind})
+			must(f, err)
 
-		desc, err := c.DescribeConsumerGroup(f.ctx, "g")
-		must(f, err)
-		if got := desc.GetPositions()[0].GetCommitted(); got != 5 || !strings.Contains(notes, "--rewind-consumers") {
-			f.Errorf("Restore() = offset %d with the notes %q, want 5 and a warning", got, notes)
+			desc, err := c.DescribeConsumerGroup(f.ctx, "g")
+			must(f, err)
+			if got := desc.GetPositions()[0].GetCommitted(); got != want {
+				f.Errorf("Restore(NoRewind: %v) committed offset %d, want %d", noRewind, got, want)
+			}
 		}
 	})
 }

@@ -37,6 +37,14 @@ func (q *jobQueue) restore(o backup.RestoreOptions, skipReason string) (notes st
 	return notes
 }
 
+// wantRestoreError expects the restore to fail with the given text.
+func (q *jobQueue) wantRestoreError(o backup.RestoreOptions, text string) {
+	q.Helper()
+	if _, err := backup.Restore(q.ctx, q.Client, o); err == nil || !strings.Contains(err.Error(), text) {
+		q.Fatalf("Restore() = %v, want an error with %q", err, text)
+	}
+}
+
 func TestQueueSurvivesBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
@@ -74,12 +82,12 @@ func TestQueueRestoreKeepsRetryAndReset(t *testing.T) {
 
 		reset := &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", Offsets: map[uint32]int64{0: 0}}
 		must(t, q.Queues().Reset(q.ctx, reset))
-		q.restore(options, "differs from the backup")
+		q.wantRestoreError(options, "differs from the backup")
 		q.wantJobs("0#1", "1#1", "2#1", "3#1", "4#1", "5#1")
 
 		reset.Offsets[0] = 1
 		must(t, q.Queues().Reset(q.ctx, reset))
-		q.restore(options, "differs from the backup")
+		q.wantRestoreError(options, "differs from the backup")
 		q.wantJobs("1#1", "2#1", "3#1", "4#1", "5#1")
 
 		// A restore that is interrupted after it has added the topic leaves this state.
@@ -127,7 +135,8 @@ func TestQueueRestoreIntoLiveCluster(t *testing.T) {
 		must(t, err)
 		testkit.AdvanceClock(t, 5*time.Second)
 		q.alter(&multiraftv1.AlterQueueRequest{AddTopics: []string{"jobs"}})
-		q.restore(backup.RestoreOptions{Dir: dir}, "remove the topic")
+		q.wantRestoreError(backup.RestoreOptions{Dir: dir}, "remove the topic")
+		q.wantRestoreError(backup.RestoreOptions{Dir: dir, As: "again"}, "another topic that has the original name")
 
 		q.alter(&multiraftv1.AlterQueueRequest{RemoveTopics: []string{"jobs"}})
 		q.restore(backup.RestoreOptions{Dir: dir}, "")
@@ -185,11 +194,10 @@ func TestQueueRestoreKeepsPendingDeadLetter(t *testing.T) {
 		_, target := startJobCluster(t, 1)
 		_, _, err := target.CreateTopic(q.ctx, "dead", 1, 1)
 		must(t, err)
-		if notes := target.restore(options, ""); !strings.Contains(notes, "without its dead-letter topic") {
-			t.Errorf("Restore() notes %q, want a warning about the dead-letter topic", notes)
+		target.wantRestoreError(options, "--no-queues")
+		if topics, err := target.ListTopics(q.ctx); err != nil || len(topics) != 1 {
+			t.Errorf("ListTopics() = %v, %v, want no restored topic after the refusal", topics, err)
 		}
-		target.retryDead()
-		target.wantJobs("0#1")
 
 		_, target = startJobCluster(t, 1)
 		target.createDeadLetterTopic()
@@ -257,7 +265,7 @@ func TestQueueBackupNeedsNoNewACLs(t *testing.T) {
 		root.purgeTopic("jobs")
 		must(t, root.Queues().Delete(root.ctx, "q"))
 
-		logIn("restore", "all", "read").restore(options, "alter-configs")
+		logIn("restore", "all", "read").wantRestoreError(options, "--no-queues")
 		root.restore(options, "")
 		root.wantMixedState()
 	})

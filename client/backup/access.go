@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,12 +124,9 @@ func (a *Access) validate() error {
 	return nil
 }
 
-// readUsersAndACLs adds the cluster's users, ACLs and quotas to m, if it has any.
+// readUsersAndACLs adds the cluster's users, ACLs and quotas to m, if it has any. With Options.NoUsers, it still
+// records that the cluster is protected, so that a restore can refuse an open one.
 func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
-	if b.options.NoUsers {
-		return nil
-	}
-
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
 
@@ -136,20 +134,21 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	if errors.Is(err, client.NotAllowed) {
 		users, err = b.client.ListUsers(callCtx)
 	}
-
-	var rules []*multiraftv1.AccessRule
-	if err == nil {
-		rules, err = b.client.ListRules(callCtx, "")
+	if err != nil {
+		return fmt.Errorf("backup: %w", err)
 	}
 
-	switch {
-	case errors.Is(err, client.NotAllowed):
-		b.addWarning("users and ACLs were not backed up: %v", err)
-		return nil
-	case err != nil:
+	var rules []*multiraftv1.AccessRule
+	if b.options.NoUsers {
+		users = &multiraftv1.ListUsersResponse{
+			Authorization: users.GetAuthorization(), AuthenticationRequired: users.GetAuthenticationRequired(),
+		}
+	} else if rules, err = b.client.ListRules(callCtx, ""); err != nil {
 		return fmt.Errorf("backup: %w; use --no-users to back up without users and ACLs", err)
-	case !users.GetAuthorization() && users.Quota == nil &&
-		len(users.GetUsers())+len(rules)+len(users.GetClientQuotas()) == 0:
+	}
+
+	if !users.GetAuthorization() && users.Quota == nil &&
+		len(users.GetUsers())+len(rules)+len(users.GetClientQuotas()) == 0 {
 		return nil
 	}
 
@@ -231,245 +230,20 @@ func (r *Rule) toProto() *multiraftv1.AccessRule {
 	}
 }
 
-// UserPolicy selects how [Restore] handles the users, ACLs and quotas in a backup.
-type UserPolicy int
-
-// The values of UserPolicy.
-const (
-	// UsersIfNone, the default, restores users and ACLs only into a cluster that has no ACLs and at
-	// most one user (normally the caller). It restores none if RestoreOptions.Topics is set.
-	UsersIfNone UserPolicy = iota
-	// UsersAdded adds the users, memberships of groups and ACLs that the cluster does not have.
-	UsersAdded
-	// UsersLeft does not restore users or ACLs.
-	UsersLeft
-)
-
-// restoreUsersAndACLs restores users, ACLs and quotas. It runs last, so that no restored user can
-// connect before the records are in place.
-func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
-	a := r.manifest.Access
-	if a == nil || r.options.Users == UsersLeft || r.options.Users == UsersIfNone && len(r.options.Topics) > 0 {
+// user returns nil if there is no such user.
+func (a *Access) user(name string) *User {
+	i, ok := slices.BinarySearchFunc(a.Users, name, func(u User, name string) int { return cmp.Compare(u.Name, name) })
+	if !ok {
 		return nil
 	}
-
-	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-
-	existing, err := r.client.ListUsers(callCtx)
-	var rules []*multiraftv1.AccessRule
-	if err == nil {
-		rules, err = r.client.ListRules(callCtx, "")
-	}
-
-	switch {
-	case errors.Is(err, client.NotAllowed) && r.options.Users == UsersIfNone:
-		r.options.Note(fmt.Sprintf("users and ACLs were not restored: %v", err))
-		return nil
-	case err != nil:
-		return fmt.Errorf("cannot restore users and ACLs: %w", err)
-	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(existing.GetUsers()) > 1):
-		if !hasAllUsersAndACLs(a, existing, rules) {
-			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; " +
-				"use --users add to add the missing ones from the backup")
-		}
-		return nil
-	}
-
-	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
-		return err
-	}
-	if err := r.addMissingUsersAndACLs(callCtx, a, existing); err != nil {
-		return err
-	}
-
-	// These come last, because a request quota would slow down the steps above.
-	if err := r.addMissingClientQuotas(ctx, a, existing); err != nil {
-		return fmt.Errorf("cannot restore quotas: %w; repeat the restore with --users add", err)
-	}
-	return nil
+	return &a.Users[i]
 }
 
-// restoreAuthenticationSetting makes the target cluster require authentication if the backed-up
-// cluster did. Without that setting, the restored ACLs for User:* would admit anonymous clients.
-//
-// If the target cluster has authorization disabled or has ACLs of its own, it may be serving
-// anonymous clients already. To avoid locking them out, the function then leaves the setting
-// unchanged and only warns the user.
-func (r *restoreRun) restoreAuthenticationSetting(
-	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool,
-) error {
-	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
-		return nil
-	}
-
-	const notRestored = "the backed-up cluster required authentication but this one does not, " +
-		"so ACLs for User:* also admit anonymous clients; to require it, enable authorization and run: " +
-		"mrctl cluster authentication required"
-	if !existing.GetAuthorization() || clusterHasACLs {
-		r.options.Note(notRestored)
-		return nil
-	}
-
-	switch err := r.client.SetAuthenticationRequired(ctx, true); {
-	case err == nil:
-		r.options.Note("the cluster now requires authentication, as the backed-up cluster did")
-	case errors.Is(err, client.NotAllowed), errors.Is(err, client.NodeUnproven),
-		errors.Is(err, client.UpgradeIncomplete):
-		r.options.Note(fmt.Sprintf("%s (%v)", notRestored, err))
-	default:
-		return fmt.Errorf("cannot restore the authentication setting: %w", err)
-	}
-
-	return nil
-}
-
-// hasAllUsersAndACLs reports whether the cluster already has every user, membership and ACL in the backup.
-func hasAllUsersAndACLs(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
-	now := accessFromProto(users, rules)
-	return !slices.ContainsFunc(a.Rules, func(r Rule) bool { return !slices.Contains(now.Rules, r) }) &&
-		!slices.ContainsFunc(a.Users, func(u User) bool {
-			current := findUser(users, u.Name)
-			return current == nil || len(u.groupsMissingFrom(current)) > 0
-		})
-}
-
-// findUser returns nil if the cluster has no such user.
-func findUser(users *multiraftv1.ListUsersResponse, name string) *multiraftv1.UserSummary {
-	for _, u := range users.GetUsers() {
-		if u.GetName() == name {
-			return u
-		}
-	}
-	return nil
-}
-
-func (u *User) groupsMissingFrom(current *multiraftv1.UserSummary) []string {
+// groupsMissingFrom returns the groups of u to which current, which may be nil, does not belong.
+func (u *User) groupsMissingFrom(current *User) []string {
 	return slices.DeleteFunc(slices.Clone(u.Groups), func(group string) bool {
-		return slices.Contains(current.GetGroups(), group)
+		return current != nil && slices.Contains(current.Groups, group)
 	})
-}
-
-// addMissingGroups restores the memberships of a user that exists, which would otherwise escape the deny
-// ACLs of its groups.
-func (r *restoreRun) addMissingGroups(ctx context.Context, u *User, current *multiraftv1.UserSummary) error {
-	missing := u.groupsMissingFrom(current)
-	if len(missing) == 0 {
-		return nil
-	}
-
-	if err := r.client.SetUserGroups(ctx, u.Name, slices.Concat(current.GetGroups(), missing)); err != nil {
-		return fmt.Errorf("cannot restore the groups of user %s: %w", u.Name, err)
-	}
-	r.options.Note(fmt.Sprintf("the existing user %s was added to these groups: %s", u.Name,
-		formatTruncatedList(missing)))
-	r.progress.progressEventCount.Add(1)
-	return nil
-}
-
-func (r *restoreRun) addMissingUsersAndACLs(
-	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse,
-) error {
-	created := 0
-	withoutKeys := []string(nil)
-	for _, u := range a.Users {
-		if current := findUser(existing, u.Name); current != nil {
-			if err := r.addMissingGroups(ctx, &u, current); err != nil {
-				return err
-			}
-			continue
-		}
-
-		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.toProto(), Groups: u.Groups}
-		for _, k := range u.Keys {
-			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
-				Mechanism:  k.Mechanism,
-				Salt:       k.Salt,
-				Iterations: k.Iterations,
-				StoredKey:  k.StoredKey,
-				ServerKey:  k.ServerKey,
-			})
-		}
-
-		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
-			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
-		}
-
-		created++
-		if len(u.Keys) == 0 {
-			withoutKeys = append(withoutKeys, u.Name)
-		}
-		r.progress.progressEventCount.Add(1)
-	}
-
-	if len(a.Rules) > 0 {
-		var rules []*multiraftv1.AccessRule
-		for i := range a.Rules {
-			rules = append(rules, a.Rules[i].toProto())
-		}
-
-		if _, err := r.client.ChangeRules(ctx, rules, nil); err != nil {
-			return fmt.Errorf("cannot restore ACLs: %w", err)
-		}
-		if err := r.reportInactiveACLs(ctx); err != nil {
-			return err
-		}
-	}
-
-	if a.Quota != nil && existing.Quota == nil {
-		if err := r.client.SetQuota(ctx, "", a.Quota.toProto()); err != nil {
-			return fmt.Errorf("cannot restore quotas: %w", err)
-		}
-	}
-
-	r.reportRestoredUsersAndACLs(a, existing, created, withoutKeys)
-	return nil
-}
-
-// reportInactiveACLs warns about ACLs that can never match a client. For example, an earlier
-// version of mrctl does not record that an ACL's host is a CIDR range. After a restore of such a
-// backup, a deny ACL for a range no longer denies any client.
-func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
-	rules, err := r.client.ListRules(ctx, "")
-	if err != nil {
-		return fmt.Errorf("cannot check the restored ACLs: %w", err)
-	}
-
-	inactive, denies := 0, 0
-	for _, rule := range rules {
-		if rule.GetNeverMatches() == "" {
-			continue
-		}
-		inactive++
-		if rule.GetDeny() {
-			denies++
-		}
-	}
-
-	if inactive > 0 {
-		r.options.Note(fmt.Sprintf(
-			"ACLs that never match: %d, of which deny ACLs: %d; to see them with the reasons, run: mrctl acl list",
-			inactive, denies))
-	}
-	return nil
-}
-
-func (r *restoreRun) reportRestoredUsersAndACLs(
-	a *Access, existing *multiraftv1.ListUsersResponse, created int, withoutKeys []string,
-) {
-	r.options.Note(fmt.Sprintf("users restored: %d, ACLs restored: %d", created, len(a.Rules)))
-	if len(withoutKeys) > 0 {
-		r.options.Note("these users were restored without a password and need a client certificate or a new password " +
-			"(mrctl user password NAME): " + formatTruncatedList(withoutKeys))
-	}
-	if !a.DistinguishedNames && slices.ContainsFunc(a.Rules, Rule.mayNameCertificate) {
-		r.options.Note("ACLs for distinguished names, such as User:CN=NAME, apply to certificates in this cluster, " +
-			"but may have had no effect in the backed-up one; to review them, run: mrctl acl list")
-	}
-	if a.Authorization && !existing.GetAuthorization() {
-		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; " +
-			"to enable it, run: mrctl cluster authorization on")
-	}
 }
 
 func sortedKeys(set map[string]bool) (names []string) {

@@ -238,6 +238,9 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 	if err := b.readUsersAndACLs(ctx, m); err != nil {
 		return nil, err
 	}
+	if err := b.readDefaults(ctx, m); err != nil {
+		return nil, err
+	}
 	if err := b.loadHistory(ctx); err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -22,20 +23,29 @@ func clientQuotasFromProto(quotas []*multiraftv1.ClientQuota) (all []ClientQuota
 	return all
 }
 
-// addMissingClientQuotas restores the quotas of the users and client IDs that have none.
-func (r *restoreRun) addMissingClientQuotas(
-	ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse,
-) error {
+func (a *Access) clientQuotasMissingFrom(other *Access) []ClientQuota {
 	exists := map[accessspec.Entity]bool{}
-	for _, q := range existing.GetClientQuotas() {
-		exists[accessspec.NewEntity(q.User, q.ClientId)] = true
+	for _, q := range other.ClientQuotas {
+		exists[accessspec.NewEntity(q.User, q.ClientID)] = true
 	}
 
-	for _, q := range a.ClientQuotas {
-		if exists[accessspec.NewEntity(q.User, q.ClientID)] {
-			continue
-		}
+	return slices.DeleteFunc(slices.Clone(a.ClientQuotas), func(q ClientQuota) bool {
+		return exists[accessspec.NewEntity(q.User, q.ClientID)]
+	})
+}
 
+// addMissingQuotas restores the default quota if the cluster has none, and likewise each client quota.
+func (r *restoreRun) addMissingQuotas(ctx context.Context, source, target *Access) error {
+	if source.Quota != nil && target.Quota == nil {
+		callCtx, cancel := withTimeout(ctx, r.options.Timeout)
+		defer cancel()
+
+		if err := r.client.SetQuota(callCtx, "", source.Quota.toProto()); err != nil {
+			return err
+		}
+	}
+
+	for _, q := range source.clientQuotasMissingFrom(target) {
 		callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 		err := r.client.AlterQuota(callCtx,
 			&multiraftv1.ClientQuota{User: q.User, ClientId: q.ClientID, Limits: q.Limits})

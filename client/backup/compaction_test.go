@@ -416,7 +416,12 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=21", 0},
 	} {
 		to := newFixture(t)
-		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
+		var notes []string
+		_, err := to.restoreWith(RestoreOptions{
+			Place: p, Until: baseTime.Add(tt.until), NoRewind: true, Note: func(n string) { notes = append(notes, n) },
+		})
+		to.must(err)
+		if len(notes) != tt.warnings {
 			t.Errorf("Restore(until %v) warnings = %q, want %d warnings", tt.until, notes, tt.warnings)
 		}
 		to.wantKeyedRecords("c", tt.want)

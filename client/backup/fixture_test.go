@@ -244,3 +244,10 @@ func convertToSingleFile(t testing.TB, p Place) *Manifest {
 	testkit.Must(t, p.Put(ctx, manifestName, bytes.NewReader(content)))
 	return m
 }
+
+func boolToInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -110,33 +109,47 @@ func TestOffsetsRestoredTopicByTopic(t *testing.T) {
 	to.wantCommitted("g", "b/0=3", "old/0=100", "old/2=40")
 }
 
-func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
+func TestRestoreSetsOffsetsOfAdvancedGroup(t *testing.T) {
+	from, dir := backUpWithCommittedOffsets(t)
+	from.commitOffset("g", "a", 0, 101)
+	from.commitOffset("g", "b", 0, 4)
+
+	_, err := Restore(from.ctx(), from.client, RestoreOptions{Dir: dir, Topics: []string{"b"}, As: "c"})
+	from.must(err)
+	from.wantCommitted("g", "a/0=101", "a/2=40", "b/0=4", "c/0=3")
+}
+
+func TestRestoreRefusesGroupWithMembers(t *testing.T) {
 	_, dir := backUpWithCommittedOffsets(t)
 	to := newFixture(t)
-	to.cluster.CreateTopic("other", 1)
-	to.commitOffset("g", "other", 0, 0)
 	to.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{
 		Group:   "h",
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}},
 	})
 
-	left := map[string]string{}
+	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
+	wantError(t, err, ErrRefused, "have members: h;", "--no-consumers")
+	if topics, err := to.client.ListTopics(to.ctx()); err != nil || len(topics) > 0 {
+		t.Errorf("ListTopics() = %v, %v, want no topics after a refusal", topics, err)
+	}
+
+	// The group has no offset in this topic.
+	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"a"}})
+	to.must(err)
+}
+
+func TestRepeatedRestoreKeepsProgressOfGroup(t *testing.T) {
+	_, dir := backUpWithCommittedOffsets(t)
+	to := newFixture(t)
+	to.mustRestore(dir)
+	to.commitOffset("g", "b", 0, 9)
+
 	for _, r := range to.mustRestore(dir) {
-		for _, g := range r.Groups {
-			left[g.Name] = g.Left
+		if hasMoved := r.Groups[0].Left != ""; hasMoved != (r.As == "b") {
+			t.Errorf("Restore() has the groups %+v for topic %s, want g left alone only in b", r.Groups, r.As)
 		}
 	}
-
-	want := map[string]string{
-		"g": "the consumer group already has committed offsets that differ from the backup",
-		"h": "the consumer group has active members",
-	}
-	if !reflect.DeepEqual(left, want) {
-		t.Errorf("Restore() skipped consumer groups %v, want %v", left, want)
-	}
-
-	to.wantCommitted("g", "other/0=0")
-	to.wantCommitted("h")
+	to.wantCommitted("g", "a/0=100", "a/2=40", "b/0=9")
 }
 
 func TestRestoreCanSkipCommittedOffsets(t *testing.T) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/usertext"
 )
@@ -27,10 +27,10 @@ type RestoreOptions struct {
 	// Until limits the restore to records that the cluster stored before this time. The zero value
 	// restores the latest backup in full. See also [ErrTooEarly] and [ErrCompacted].
 	Until time.Time
-	// RewindConsumers takes the committed offsets from the last backup run before Until instead of
-	// the first one after it, so that no application skips input whose output was dropped. A
-	// consumer group without an offset in that run resumes at the start. It has no effect without
-	// Until.
+	// NoRewind takes the committed offsets from the first backup run after Until, instead of the last one
+	// before it. Consumers then repeat fewer records, but an application can skip input whose output is dropped.
+	NoRewind bool
+	// RewindConsumers has no effect, because rewinding is the default.
 	RewindConsumers bool
 	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
@@ -50,6 +50,11 @@ type RestoreOptions struct {
 	NoConsumers bool
 	// NoQueues makes the restore skip only the queues.
 	NoQueues bool
+	// NoProtection restores protected records without their deny ACLs, and even into a cluster that lets
+	// anyone read them.
+	NoProtection bool
+	// NoDefaults makes the restore skip the cluster-wide defaults. They are also skipped if Topics is set.
+	NoDefaults bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
@@ -94,13 +99,13 @@ type Renumbered struct {
 
 // Restore verifies a backup, creates its topics and appends their records. It then restores
 // committed offsets, compaction, queues, users and ACLs. Restore creates nothing until it has
-// verified the selected topics and checked that their names are available.
+// verified the selected topics, and checked that everything that belongs to them can be restored.
 //
 // To resume an interrupted restore, call Restore again with the same options. Repeating a completed
 // restore appends nothing. On failure, the result lists the topics created so far.
 //
-// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrTooEarly], [ErrCompacted],
-// [ErrStalled], or a [client.Reason] such as [client.TopicExists].
+// The error can match [ErrRefused], [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrTooEarly],
+// [ErrCompacted], [ErrStalled], or a [client.Reason] such as [client.TopicExists].
 func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restored, error) {
 	a, err := openBackup(ctx, resolveBackupLocation(o.Dir, o.Place), o.Progress)
 	if err != nil {
@@ -181,7 +186,9 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.validateNewTopicName(topics); err != nil {
 		return nil, err
 	}
-	if err := r.checkClusterVersion(ctx); err != nil {
+
+	status, err := r.readTargetStatus(ctx)
+	if err != nil {
 		return nil, err
 	}
 
@@ -198,28 +205,35 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
 
-	plan, err := r.plan(ctx, topics, found)
+	plan, err := r.plan(ctx, status, topics, found)
 	if err != nil {
 		return nil, cancellationCause(ctx, err)
 	}
 
-	restored, err := r.createTopics(ctx, plan.topics)
+	if err := r.prepareCluster(ctx, plan); err != nil {
+		return nil, cancellationCause(ctx, err)
+	}
+
+	restored, err := r.createTopics(ctx, plan)
 	if err != nil {
+		return restored, cancellationCause(ctx, fmt.Errorf("restore: %w", err))
+	}
+	if err := r.setTieringDefaults(ctx, plan); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.appendMissingRecords(ctx, restored, plan.verified.largestBatchByTopic); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {
+	if err := r.restoreCommittedOffsets(ctx, plan, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.turnOnCompaction(ctx, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.restoreQueues(ctx, restored); err != nil {
+	if err := r.restoreQueues(ctx, plan, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx))
+	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx, plan))
 }
 
 // validateNewTopicName validates RestoreOptions.As before any data is read.
@@ -234,24 +248,6 @@ func (r *restoreRun) validateNewTopicName(topics []*Topic) error {
 			return fmt.Errorf("restore: %q is not a valid topic name; use 1 to 249 characters from a-z A-Z 0-9 . _ -",
 				as)
 		}
-	}
-	return nil
-}
-
-func (r *restoreRun) checkClusterVersion(ctx context.Context) error {
-	ctx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-
-	st, err := r.client.ClusterStatus(ctx)
-	if errors.Is(err, client.NotAllowed) {
-		// Restoring a topic needs no permission on the cluster. The nodes refuse a feature that they lack.
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if err := clusterversion.Check(st.GetVersion(), client.UpgradeIncomplete); err != nil {
-		return fmt.Errorf("restore: %w", err)
 	}
 	return nil
 }
@@ -296,68 +292,38 @@ func (r *restoreRun) topicCreationRequestID(t *Topic) (id [client.RequestIDBytes
 	return id
 }
 
+func (r *restoreRun) replicationFactor(t *Topic) uint32 {
+	return cmp.Or(r.options.Replicas, t.Replicas)
+}
+
 // createTopics creates the topics, or finds those that an earlier restore of this backup created.
-//
-// To fail before anything is created, it starts with the topics that the cluster is most likely to
-// reject:
-//
-//  1. Topics whose names are already in use.
-//  2. Topics that start above offset 0, which an older cluster does not support.
-func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Restored, error) {
-	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-
-	existing, err := r.client.ListTopics(callCtx)
-	if err != nil {
-		return nil, err
-	}
-
-	taken := map[string]bool{}
-	for _, t := range existing {
-		taken[t.GetName()] = true
-	}
-
-	order := slices.Clone(topics)
-	rank := func(t *Topic) int {
-		return 2*boolToInt(taken[r.restoredTopicName(t)]) + boolToInt(r.partitionStartOffsets(t) != nil)
-	}
-	slices.SortStableFunc(order, func(a, b *Topic) int { return rank(b) - rank(a) })
+func (r *restoreRun) createTopics(ctx context.Context, p *restorePlan) (restored []Restored, err error) {
 	r.progress.startPhase("creating topics", 0, 0)
-	var restored []Restored
-	var refused []error
-
-	for _, t := range order {
-		if len(refused) > 0 && !taken[r.restoredTopicName(t)] {
-			break
+	for _, t := range p.topics {
+		topic := Restored{Topic: t, As: r.restoredTopicName(t)}
+		if existing := p.targetTopics[topic.As]; existing != nil {
+			topic.ID, topic.Existed = existing.GetTopicId(), true
+		} else {
+			topic.ID, err = r.createTopic(ctx, t)
 		}
 
-		id, err := r.createTopic(ctx, t)
+		if err == nil || mayHaveSucceeded(err) {
+			restored = append(restored, topic)
+		}
 		if err != nil {
-			refused = append(refused, err)
-			// Leave the topic out of the result if the failed request cannot have created it: the
-			// request definitely failed, or a topic of that name already existed.
-			if !mayHaveSucceeded(err) || taken[r.restoredTopicName(t)] {
-				continue
-			}
+			return restored, err
 		}
-
-		name := r.restoredTopicName(t)
-		restored = append(restored, Restored{Topic: t, As: name, ID: id, Existed: taken[name]})
 	}
-
-	return restored, errors.Join(refused...)
+	return restored, nil
 }
 
 func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
-	replicas := t.Replicas
-	if r.options.Replicas > 0 {
-		replicas = r.options.Replicas
-	}
+	replicas := r.replicationFactor(t)
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
-		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports",
+		return 0, fmt.Errorf("topic %s: a retention of %d ms exceeds the maximum that the client supports",
 			t.Name, t.RetentionMillis)
 	}
 
@@ -386,19 +352,19 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	r.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. "+
+		return 0, fmt.Errorf("%w: %w; delete the topic and restore again. "+
 			"To resume an earlier restore instead, run it again, with --renumber only if all partitions of the "+
 			"existing topic start at offset 0", ErrOffsets, err)
 	case len(topic.Settings) > 0 && errors.Is(err, client.InvalidArgument):
-		return 0, fmt.Errorf("restore: %w; use --no-settings to restore without the topic configs", err)
+		return 0, fmt.Errorf("%w; use --no-settings to restore without the topic configs", err)
 	case errors.Is(err, client.TopicExists):
 		return 0, fmt.Errorf(
-			"restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME",
+			"%w; delete the existing topic, or restore under another name with --topic %s --as NAME",
 			err, usertext.Word(t.Name))
 	case errors.Is(err, client.NotEnoughNodes):
-		return 0, fmt.Errorf("restore: %w; use --replicas N to restore with a lower replication factor", err)
+		return 0, fmt.Errorf("%w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:
-		return 0, fmt.Errorf("restore: %w", err)
+		return 0, err
 	}
 
 	return id, nil
@@ -427,11 +393,4 @@ func mayHaveSucceeded(err error) bool {
 	return slices.ContainsFunc(
 		[]error{context.Canceled, context.DeadlineExceeded, client.OutcomeUnknown, client.ErrUnreachable},
 		func(e error) bool { return errors.Is(err, e) })
-}
-
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/copyplan"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -22,130 +24,174 @@ type RestoredGroup struct {
 	Left string // why the group does not have the backed-up state; empty if it was restored
 }
 
-// offsetRestorer commits the backed-up offsets of consumer groups after the records have been
-// restored.
-type offsetRestorer struct {
-	*restoreRun
-	restoredTopics []Restored
-	offsetsByGroup map[string][]*multiraftv1.OffsetToCommit // by consumer group
+// savedOffset is a committed offset in the backup.
+type savedOffset struct {
+	topic     *Topic
+	partition *Partition
+	Position
 }
 
-// restoreCommittedOffsets restores the committed offsets of consumer groups. It skips a consumer
-// group that is already in use in the target cluster: one with members, or with committed offsets
-// that differ from the backup.
-func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Restored) error {
+// savedOffsets returns the committed offsets to restore, by consumer group.
+func (r *restoreRun) savedOffsets(topics []*Topic) map[string][]savedOffset {
 	if r.options.NoConsumers {
 		return nil
 	}
 
-	s := &offsetRestorer{
-		restoreRun:     r,
-		restoredTopics: restored,
-		offsetsByGroup: map[string][]*multiraftv1.OffsetToCommit{},
+	byGroup := map[string][]savedOffset{}
+	for _, t := range topics {
+		for i := range t.Partitions {
+			for _, at := range t.Partitions[i].Positions {
+				byGroup[at.Group] = append(byGroup[at.Group], savedOffset{t, &t.Partitions[i], at})
+			}
+		}
+	}
+	return byGroup
+}
+
+// targetGroup is a consumer group of the target cluster. The zero value stands for a missing one.
+type targetGroup struct {
+	exists, hasMembers bool
+	committed          map[topicPartition]int64
+}
+
+func (r *restoreRun) describeTargetGroup(ctx context.Context, name string) (targetGroup, error) {
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+	defer r.progress.progressEventCount.Add(1)
+
+	described, err := r.client.DescribeConsumerGroup(ctx, name)
+	if errors.Is(err, client.UnknownConsumerGroup) {
+		return targetGroup{}, nil
+	}
+	if err != nil {
+		return targetGroup{}, err
 	}
 
-	for i := range restored {
-		s.collectOffsets(&restored[i])
+	g := targetGroup{exists: true, hasMembers: len(described.GetMembers()) > 0, committed: map[topicPartition]int64{}}
+	for _, p := range described.GetPositions() {
+		if p.Committed != nil {
+			g.committed[topicPartition{p.GetTopicId(), p.GetPartition()}] = p.GetCommitted()
+		}
+	}
+	return g, nil
+}
+
+// planCommittedOffsets refuses a restore that could not commit the offsets of a consumer group. Its consumers
+// would start at the end of the restored topic, and skip the records that they had not read.
+func (r *restoreRun) planCommittedOffsets(ctx context.Context, p *restorePlan) error {
+	saved := r.savedOffsets(p.topics)
+	groups := slices.Sorted(maps.Keys(saved))
+	isInUse := make([]bool, len(groups))
+
+	err := async.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) error {
+		g, err := r.describeTargetGroup(ctx, groups[i])
+		isInUse[i] = g.hasMembers && slices.ContainsFunc(saved[groups[i]], func(o savedOffset) bool {
+			name := r.restoredTopicName(o.topic)
+			_, hasOffset := g.committed[topicPartition{p.targetTopics[name].GetTopicId(), o.partition.Partition}]
+			return p.isUnfinished(name) || !hasOffset
+		})
+		return err
+	})
+	if errors.Is(err, client.NotAllowed) {
+		return &copyplan.Obstacle{Kind: copyplan.Consumers, Problem: err.Error(), Cause: err}
+	}
+	if err != nil {
+		return err
 	}
 
-	groups := slices.Sorted(maps.Keys(s.offsetsByGroup))
-	if len(groups) == 0 {
+	var inUse, queues []string
+	for i, name := range groups {
+		if isInUse[i] {
+			inUse = append(inUse, name)
+		}
+		if len(p.targetQueues[name].GetTopics()) > 0 {
+			queues = append(queues, name)
+		}
+	}
+
+	return errors.Join(
+		obstacleFor(copyplan.Consumers, inUse, "the offsets of these consumer groups cannot be set while they have members",
+			"stop their consumers"),
+		obstacleFor(copyplan.Consumers, queues, "these consumer groups of the backup are queues in this cluster",
+			"delete those queues"))
+}
+
+// obstacleFor returns nil if names is empty.
+func obstacleFor(kind copyplan.Kind, names []string, problem, remedy string) error {
+	if len(names) == 0 {
 		return nil
 	}
+	return &copyplan.Obstacle{Kind: kind, Problem: problem + ": " + formatNames(names), Remedy: remedy}
+}
 
-	left := make([]string, len(groups))
+// restoreCommittedOffsets commits the offsets in the restored topics, and leaves the groups' other offsets alone.
+func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, p *restorePlan, restored []Restored) error {
+	byTopic := map[*Topic]*Restored{}
+	for i := range restored {
+		byTopic[restored[i].Topic] = &restored[i]
+	}
+
+	saved := r.savedOffsets(p.topics)
+	groups := slices.Sorted(maps.Keys(saved))
+	movedIn := make([]map[*Topic]bool, len(groups))
 	err := async.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
-		left[i], err = s.commitGroupOffsets(ctx, groups[i])
-		r.progress.progressEventCount.Add(1)
+		movedIn[i], err = r.commitGroupOffsets(ctx, p, byTopic, saved[groups[i]])
+		if errors.Is(err, client.ConsumerGroupInUse) {
+			return fmt.Errorf("consumer group %s got members during the restore, which may have skipped records; "+
+				"stop them, and repeat the restore: %w", usertext.Printable(groups[i]), err)
+		}
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 
-	for i := range restored {
-		for j := range restored[i].Groups {
-			g := &restored[i].Groups[j]
-			at, _ := slices.BinarySearch(groups, g.Name)
-			g.Left = left[at]
+	for i, name := range groups {
+		for t, hasMoved := range movedIn[i] { // the order does not matter: each topic has its own list
+			result := RestoredGroup{Name: name}
+			if hasMoved {
+				result.Left = "the consumer group has committed other offsets since the topic was restored"
+			}
+			byTopic[t].Groups = append(byTopic[t].Groups, result)
 		}
 	}
-
 	return nil
 }
 
-// collectOffsets adds the backed-up committed offsets of one restored topic to s.offsetsByGroup. It
-// also lists their consumer groups in topic.Groups.
-func (s *offsetRestorer) collectOffsets(topic *Restored) {
-	names := map[string]bool{}
-	for i := range topic.Topic.Partitions {
-		part := &topic.Topic.Partitions[i]
-		for _, at := range part.Positions {
-			names[at.Group] = true
-			s.offsetsByGroup[at.Group] = append(s.offsetsByGroup[at.Group], &multiraftv1.OffsetToCommit{
-				TopicId:   topic.ID,
-				Partition: part.Partition,
-				Offset:    at.Offset - s.offsetAmountToSubtract(part),
-				Metadata:  at.Metadata,
+// commitGroupOffsets commits the offsets of one consumer group. A repeated restore keeps the group's progress
+// since the first one. The result says for each of the group's topics whether there was any.
+func (r *restoreRun) commitGroupOffsets(
+	ctx context.Context, p *restorePlan, restored map[*Topic]*Restored, saved []savedOffset,
+) (hasMoved map[*Topic]bool, err error) {
+	name := saved[0].Group
+	g, err := r.describeTargetGroup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	hasMoved = map[*Topic]bool{}
+	var offsets []*multiraftv1.OffsetToCommit
+	for _, o := range saved {
+		topic := restored[o.topic]
+		want := o.Offset - r.offsetAmountToSubtract(o.partition)
+		got, hasOffset := g.committed[topicPartition{topic.ID, o.partition.Partition}]
+		keeps := hasOffset && p.wasFinishedBefore(topic)
+
+		hasMoved[o.topic] = hasMoved[o.topic] || keeps && got != want
+		if !keeps {
+			offsets = append(offsets, &multiraftv1.OffsetToCommit{
+				TopicId: topic.ID, Partition: o.partition.Partition, Offset: want, Metadata: o.Metadata,
 			})
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		topic.Groups = append(topic.Groups, RestoredGroup{Name: name})
-	}
-}
-
-// commitGroupOffsets commits the backed-up offsets of one consumer group. If it skips the consumer
-// group, the returned string is the reason.
-func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (skipReason string, err error) {
-	callCtx, cancel := withTimeout(ctx, s.options.Timeout)
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
-	existing, err := s.client.DescribeConsumerGroup(callCtx, group)
-	switch {
-	case errors.Is(err, client.UnknownConsumerGroup):
-	case err != nil:
-		return "", err
-	case len(existing.GetMembers()) > 0:
-		return "the consumer group has active members", nil
-	case !s.groupOffsetsMatchBackup(existing):
-		return "the consumer group already has committed offsets that differ from the backup", nil
-	}
-
-	for chunk := range slices.Chunk(s.offsetsByGroup[group], offsetsPerCommitMax) {
-		err := s.client.CommitOffsets(callCtx, group, chunk...)
-		if errors.Is(err, client.ConsumerGroupInUse) {
-			return "the consumer group has active members", nil
-		}
-		if err != nil {
-			return "", err
+	for chunk := range slices.Chunk(offsets, offsetsPerCommitMax) {
+		if err := r.client.CommitOffsets(ctx, name, chunk...); err != nil {
+			return nil, err
 		}
 	}
-
-	return "", nil
-}
-
-// groupOffsetsMatchBackup reports whether all offsets that a consumer group has committed in the
-// cluster equal those in the backup. If so, an earlier restore committed them and no consumer has
-// made progress since. It is then safe to restore the consumer group again, for example to add the
-// offsets of more topics.
-func (s *offsetRestorer) groupOffsetsMatchBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
-	return !slices.ContainsFunc(existing.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
-		return p.Committed != nil && !s.backupHasOffset(existing.GetGroup(), p)
-	})
-}
-
-func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPosition) bool {
-	t, ok := s.manifest.topicByName(p.GetTopic())
-	if i := slices.IndexFunc(s.restoredTopics, func(r Restored) bool { return r.ID == p.GetTopicId() }); i >= 0 {
-		t, ok = s.restoredTopics[i].Topic, true
-	}
-	if !ok || int(p.GetPartition()) >= len(t.Partitions) {
-		return false
-	}
-
-	part := &t.Partitions[p.GetPartition()]
-	at, ok := findPosition(part.Positions, group)
-	return ok && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
+	return hasMoved, nil
 }

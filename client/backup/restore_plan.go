@@ -4,20 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // restorePlan holds what a restore learns before it changes the cluster.
 type restorePlan struct {
 	topics   []*Topic
 	verified verifyResult
+
+	// status is nil if the user may not describe the cluster. Restoring a topic does not need that.
+	status       *multiraftv1.ClusterStatusResponse
+	targetTopics map[string]*multiraftv1.TopicSummary // the cluster's topics by name
+	targetQueues map[string]*multiraftv1.Queue        // the cluster's queues by name, if the backup has any
+
+	access   accessPlan
+	defaults map[string]string // the cluster-wide defaults to set
 }
 
 // plan runs every check that can refuse the restore. It changes nothing, and reports all obstacles at once.
-func (r *restoreRun) plan(ctx context.Context, topics []*Topic, verified verifyResult) (*restorePlan, error) {
-	p := &restorePlan{topics: topics, verified: verified}
+func (r *restoreRun) plan(
+	ctx context.Context, status *multiraftv1.ClusterStatusResponse, topics []*Topic, verified verifyResult,
+) (*restorePlan, error) {
+	p := &restorePlan{topics: topics, verified: verified, status: status}
 
 	// A check returns its *copyplan.Obstacle values, joined, or the error that kept it from deciding.
-	checks := []func(context.Context, *restorePlan) error{}
+	checks := []func(context.Context, *restorePlan) error{
+		r.listTargetTopics,
+		r.checkTopicsCanBeCreated,
+		r.planAccess,
+		r.planDefaults,
+		r.planQueues,
+		r.planCommittedOffsets,
+	}
 
 	var obstacles []error
 	for _, check := range checks {
@@ -34,4 +55,79 @@ func (r *restoreRun) plan(ctx context.Context, topics []*Topic, verified verifyR
 		return nil, fmt.Errorf("restore: nothing was restored: %w", err)
 	}
 	return p, nil
+}
+
+// readTargetStatus returns nil if the user may not describe the cluster. The nodes then refuse a feature
+// that they lack.
+func (r *restoreRun) readTargetStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+
+	status, err := r.client.ClusterStatus(ctx)
+	if errors.Is(err, client.NotAllowed) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := clusterversion.Check(status.GetVersion(), client.UpgradeIncomplete); err != nil {
+		return nil, fmt.Errorf("restore: %w", err)
+	}
+	return status, nil
+}
+
+func (r *restoreRun) listTargetTopics(ctx context.Context, p *restorePlan) error {
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+
+	topics, err := r.client.ListTopicsFromLeader(ctx)
+	p.targetTopics = map[string]*multiraftv1.TopicSummary{}
+	for _, t := range topics {
+		p.targetTopics[t.GetName()] = t
+	}
+	return err
+}
+
+// checkTopicsCanBeCreated checks the names and the replication factors. For a name that is in use, a request to
+// create the topic changes nothing, and succeeds only if an earlier restore of this backup created it.
+func (r *restoreRun) checkTopicsCanBeCreated(ctx context.Context, p *restorePlan) error {
+	var refused []error
+	for _, t := range p.topics {
+		if p.targetTopics[r.restoredTopicName(t)] != nil {
+			_, err := r.createTopic(ctx, t)
+			refused = append(refused, err)
+			continue
+		}
+
+		if nodes := len(p.status.GetNodes()); nodes > 0 && int(r.replicationFactor(t)) > nodes {
+			return fmt.Errorf("%w: topic %s needs %d replicas, but the number of nodes is %d; "+
+				"use --replicas N to restore with a lower replication factor",
+				client.NotEnoughNodes, t.Name, r.replicationFactor(t), nodes)
+		}
+	}
+	return errors.Join(refused...)
+}
+
+// isUnfinished reports whether the topic of that name is yet to be created, or its restore was interrupted.
+func (p *restorePlan) isUnfinished(name string) bool {
+	t := p.targetTopics[name]
+	return t == nil || t.GetRestoreState() == multiraftv1.RestoreState_RESTORE_STATE_RUNNING
+}
+
+// wasFinishedBefore reports whether this run only repeats the restore of a topic. Below cluster version 12, only
+// the missing records show that a restore was interrupted.
+func (p *restorePlan) wasFinishedBefore(topic *Restored) bool {
+	return !p.isUnfinished(topic.As) && topic.Records == 0
+}
+
+// prepareCluster makes the changes that must precede the records. They need permissions beyond those on the topics,
+// so a missing one stops the restore before it creates a topic.
+func (r *restoreRun) prepareCluster(ctx context.Context, p *restorePlan) error {
+	for _, step := range []func(context.Context, *restorePlan) error{r.protectTopics, r.setDefaults, r.createQueues} {
+		if err := step(ctx, p); err != nil {
+			return fmt.Errorf("restore: no topic was created: %w", err)
+		}
+		r.progress.progressEventCount.Add(1)
+	}
+	return nil
 }

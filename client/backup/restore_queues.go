@@ -4,48 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/async"
-	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const deadLetterTopicConfig = "errors.deadletterqueue.topic.name"
 
-var (
-	errQueueReadsOriginal = errors.New("the queue still reads the original topic, so its jobs would run twice")
-	errQueueDiffers       = errors.New("the queue's delivery state differs from the backup, probably because workers " +
-		"have used it; to start over, stop them, remove the topic with mrctl queue alter, and restore again")
-)
+var errQueueDiffers = errors.New("the queue's delivery state differs from the backup, probably because workers " +
+	"have used it; to start over, stop them, remove the topic with mrctl queue alter, and restore again")
 
-// queueRestorer restores queues after the records of their topics.
+// queueRestorer restores the delivery state of queues after the records of their topics.
 type queueRestorer struct {
 	*restoreRun
-	// existing holds the cluster's queues by name, without the topics that this run has added.
+	// existing holds the cluster's queues by name, as they were before this run.
 	existing map[string]*multiraftv1.Queue
 	noteMu   sync.Mutex // serializes the calls of options.Note
 }
 
-func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) error {
-	if r.options.NoConsumers || r.options.NoQueues {
-		return nil
-	}
-
-	s := &queueRestorer{restoreRun: r}
+func (r *restoreRun) restoreQueues(ctx context.Context, p *restorePlan, restored []Restored) error {
+	s := &queueRestorer{restoreRun: r, existing: p.targetQueues}
 	for i := range restored {
 		topic := &restored[i]
-		for _, q := range topic.Topic.Queues {
+		for _, q := range r.queuesToRestore(topic.Topic) {
 			result := RestoredGroup{Name: q.Name}
-			err := s.restoreQueue(ctx, topic, q)
-			if isReasonToSkipQueue(err) {
+			existing := s.existing[q.Name]
+			wasRestored := p.wasFinishedBefore(topic) && queueTopic(existing, topic.As).GetIsFromRestore()
+
+			if r.topicInPlaceOfCopy(existing, topic.Topic) != nil {
+				result.Left = "the queue still reads the original topic, so its jobs would run twice"
+			} else if err := s.restoreQueue(ctx, topic, q); errors.Is(err, errQueueDiffers) && wasRestored {
 				result.Left = err.Error()
 			} else if err != nil {
-				return fmt.Errorf("restore: topic %s: %w", topic.As, err)
+				return fmt.Errorf("restore: topic %s: queue %s: %w", topic.As, usertext.Printable(q.Name), err)
 			}
 
 			topic.Queues = append(topic.Queues, result)
@@ -54,27 +48,9 @@ func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) err
 	return nil
 }
 
-func isReasonToSkipQueue(err error) bool {
-	return slices.ContainsFunc([]error{
-		errQueueReadsOriginal, errQueueDiffers, client.NotAllowed, client.QueueExists,
-	}, func(reason error) bool { return errors.Is(err, reason) })
-}
-
 // restoreQueue can be repeated. It resets a queue only to add the topic, and applying delivery
 // state never makes a finished record available.
 func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Queue) error {
-	if err := s.listQueuesOnce(ctx); err != nil {
-		return err
-	}
-
-	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
-		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
-			usertext.Command("mrctl queue resume %s", q.Name)))
-	}
-	if err := s.createQueueIfMissing(ctx, q); err != nil {
-		return err
-	}
-
 	states, err := s.clampDeliveryState(topic, q)
 	if err != nil {
 		return err
@@ -98,50 +74,6 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 		}
 	}
 	return nil
-}
-
-func (s *queueRestorer) listQueuesOnce(ctx context.Context) error {
-	if s.existing != nil {
-		return nil
-	}
-
-	ctx, cancel := withTimeout(ctx, s.options.Timeout)
-	defer cancel()
-	defer s.progress.progressEventCount.Add(1)
-
-	queues, err := s.client.Queues().List(ctx)
-	if err != nil {
-		return err
-	}
-
-	s.existing = map[string]*multiraftv1.Queue{}
-	for _, q := range queues {
-		s.existing[q.GetGroup()] = q
-	}
-	return nil
-}
-
-func (s *queueRestorer) createQueueIfMissing(ctx context.Context, q Queue) error {
-	if existing := s.existing[q.Name]; existing != nil {
-		if !maps.Equal(existing.GetSettings(), q.Settings) {
-			s.options.Note(fmt.Sprintf("queue %q keeps its current settings, which differ from the backup", q.Name))
-		}
-		return nil
-	}
-
-	ctx, cancel := withTimeout(ctx, s.options.Timeout)
-	defer cancel()
-
-	resp, err := s.client.Queues().Create(ctx, q.Name, nil, q.Settings)
-	if errors.Is(err, client.InvalidArgument) && q.Settings[deadLetterTopicConfig] != "" {
-		s.options.Note(fmt.Sprintf("restoring queue %q without its dead-letter topic: %v", q.Name, err))
-		settings := maps.Clone(q.Settings)
-		delete(settings, deadLetterTopicConfig)
-		resp, err = s.client.Queues().Create(ctx, q.Name, nil, settings)
-	}
-
-	s.existing[q.Name] = resp.GetQueue()
-	return err
 }
 
 // clampDeliveryState returns the state of each partition, limited to the restored records. State
@@ -186,16 +118,8 @@ func (s *queueRestorer) clampDeliveryState(
 func (s *queueRestorer) addTopicIfMissing(
 	ctx context.Context, topic *Restored, q Queue, states []*multiraftv1.RestoreQueuePartitionRequest,
 ) error {
-	reads := func(name string) bool {
-		return slices.ContainsFunc(s.existing[q.Name].GetTopics(), func(t *multiraftv1.QueueTopic) bool {
-			return t.GetName() == name
-		})
-	}
-	if reads(topic.As) {
+	if queueTopic(s.existing[q.Name], topic.As) != nil {
 		return nil
-	}
-	if reads(topic.Topic.Name) {
-		return errQueueReadsOriginal
 	}
 
 	offsets := map[uint32]int64{}

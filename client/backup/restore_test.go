@@ -311,7 +311,7 @@ func (r *fixture) createRestoredTopic(dir, name string) (*restoreRun, []Restored
 	topics, err := a.manifest.selectTopics(nil)
 	r.must(err)
 
-	restored, err := begun.createTopics(r.ctx(), topics)
+	restored, err := begun.createTopics(r.ctx(), &restorePlan{topics: topics})
 	r.must(err)
 	return begun, restored
 }

@@ -24,16 +24,14 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 // manifestAt returns a manifest that describes the cluster at time t, which is o.Until. It combines
 // the last restore point before t (the earlier point) with the first one after t (the later point).
 //
-// The earlier point supplies the topics, topic configs, queues, users and ACLs. A restore therefore
-// undoes any deletion or change made after that point.
+// The earlier point supplies the topics, topic configs, committed offsets, queues, users and ACLs. A restore
+// therefore undoes any deletion or change made after that point.
 //
 // The later point supplies:
 //
 //   - the records that were stored before t
 //   - the topics that were created after the earlier point
-//   - the committed offsets, capped at the end of the restored records
-//
-// If o.RewindConsumers is set, the earlier point supplies the committed offsets.
+//   - with o.NoRewind, the committed offsets, capped at the end of the restored records
 //
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
@@ -72,19 +70,14 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 			before.Ended.Format(time.RFC3339), compacted))
 	}
 
-	if o.RewindConsumers {
-		groups := u.useEarlierOffsets(view, before)
-		if len(groups) > 0 {
+	if !o.NoRewind && !o.NoConsumers {
+		if groups := u.useEarlierOffsets(view, before); len(groups) > 0 {
 			notes = append(notes, "these consumer groups resume at their offsets in the last backup before the "+
 				"requested time, or else at the start: "+formatNames(groups))
 		}
-	} else if !o.NoConsumers && len(view.ConsumerGroups()) > 0 && u.dropsTransactionalRecords(view, after) {
-		notes = append(notes, "the restore may drop records of transactions whose committed offsets it keeps, so an "+
-			"application can skip input; reset its consumer group before you start it, or restore with "+
-			"--rewind-consumers")
 	}
 
-	if !o.NoConsumers {
+	if !o.NoConsumers && !o.NoQueues {
 		notes = append(notes, u.useEarlierQueues(view, before, after)...)
 	}
 

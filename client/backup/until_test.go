@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -136,6 +137,31 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
 }
 
+func TestRestoreToTimeRewindsConsumers(t *testing.T) {
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
+	from.cluster.CreateTopic("a", 1)
+	from.setLeaderClock(0)
+	from.appendBatches("a", 0, 10)
+	from.commitOffset("lagging", "a", 0, 5)
+	from.commitOffset("deleted", "a", 0, 3)
+	from.backupWithRestorePoints(p, 10)
+
+	from.commitOffset("lagging", "a", 0, 10)
+	from.commitOffset("new", "a", 0, 10)
+	from.must(from.client.DeleteConsumerGroup(from.ctx(), "deleted"))
+	from.backupWithRestorePoints(p, 10)
+	setRestorePointTimes(t, p, 1, 60)
+
+	to := newFixture(t)
+	to.restoreFrom(p, baseTime.Add(20*time.Minute))
+	to.wantCommitted("lagging", "a/0=5")
+	to.wantCommitted("deleted", "a/0=3")
+	if got := to.committedOffsets("new"); !slices.Equal(got, []string{"a/0=0 "}) {
+		t.Errorf("a group without an earlier offset has committed %q, want the start", got)
+	}
+}
+
 func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 	from := newFixture(t)
 	p := newInMemoryBackupLocation()
@@ -150,7 +176,8 @@ func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
 	to := newFixture(t)
-	to.restoreFrom(p, baseTime.Add(5*time.Minute))
+	_, err = to.restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute), NoRewind: true})
+	to.must(err)
 
 	for group, want := range map[string]int64{"far": 5, "near": 2} {
 		g, err := to.client.DescribeConsumerGroup(to.ctx(), group)

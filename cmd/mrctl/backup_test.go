@@ -338,10 +338,10 @@ func TestFailedRestoreListsOnlyNewTopics(t *testing.T) {
 		_, dir := startClusterWithBackup(t)
 		to := startCluster(t, 3)
 		to.mustRun("", "restore", dir, "--topic", "a")
-		to.cluster.CreateTopic("b", 1)
+		to.mustRun("not from the backup\n", "produce", "a")
 
 		got := to.run(strings.NewReader(""), "restore", dir)
-		if !strings.Contains(got.stderr, "is incomplete") || strings.Contains(got.stderr, "Topics created") {
+		if !strings.Contains(got.stderr, "is incomplete") || !strings.Contains(got.stderr, "Topics created: b\n") {
 			t.Errorf("restore = %+v, want a failure without advice to delete topic a", got)
 		}
 	})

@@ -57,12 +57,13 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 		// By default, a restore does not bring back an ACL that was removed after the backup.
 		from.runAsRoot("acl", "remove", "User:eve", "read", "topic:orders")
 		from.runAsRoot("topic", "delete", "orders")
-		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK ||
-			!strings.Contains(r.stderr, "the cluster already has users or ACLs") {
-			t.Errorf("restore into the source cluster = %+v, want ExitOK with 'already has users or ACLs'", r)
+		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode == cli.ExitOK ||
+			!strings.Contains(r.stderr, "--users add") || !strings.Contains(r.stderr, "--users none") {
+			t.Errorf("restore into the source cluster = %+v, want a refusal that names both choices", r)
 		}
+		from.runAsRoot("restore", dir, "--users", "none")
 		if rules := from.runAsRoot("acl", "list"); strings.Contains(rules, "eve") {
-			t.Errorf("acl list after a default restore printed:\n%s\nwant eve's ACL to stay removed", rules)
+			t.Errorf("acl list after --users none printed:\n%s\nwant eve's ACL to stay removed", rules)
 		}
 		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir,
 			"--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
@@ -128,7 +129,7 @@ func TestRestoreGroupsAndDistinguishedNames(t *testing.T) {
 
 		to.runAsRoot("user", "groups", "ada", "sales")
 		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); !strings.Contains(r.stderr, "--users add") {
-			t.Errorf("restore without a membership = %+v, want a note that names --users add", r)
+			t.Errorf("restore without a membership = %+v, want an error that names --users add", r)
 		}
 		to.runAsRoot("restore", dir, "--users", "add")
 		if got := to.runAsRoot("user", "list"); !strings.Contains(got, "contractors,payments,sales") {

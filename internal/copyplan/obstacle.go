@@ -14,6 +14,8 @@ type Obstacle struct {
 	Problem string
 	// Remedy says how to remove the obstacle, as an imperative. It may be empty.
 	Remedy string
+	// Cause is the cluster's error, if it rejected a request.
+	Cause error
 }
 
 func (o *Obstacle) Error() string {
@@ -24,4 +26,6 @@ func (o *Obstacle) Error() string {
 	return fmt.Sprintf("%s; %s, or %s", o.Problem, o.Remedy, giveUp)
 }
 
-func (o *Obstacle) Unwrap() error { return ErrRefused }
+func (o *Obstacle) Is(target error) bool { return target == ErrRefused }
+
+func (o *Obstacle) Unwrap() error { return o.Cause }

@@ -110,11 +110,13 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 	}
 
 	// Restore with compaction off, so that no record is removed before the restored topics are
-	// compared with the backup.
+	// compared with the backup. The temporary node listens only on loopback, and has no authorization.
 	o := backup.RestoreOptions{
 		Topics:       r.topics,
 		Replicas:     1,
 		NoCompaction: true,
+		NoProtection: true,
+		NoDefaults:   true,
 		Timeout:      r.Timeout,
 		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), "temporary cluster:", n) },
 	}

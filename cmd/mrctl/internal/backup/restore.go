@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,15 +23,13 @@ settings, and appends each record exactly once, with its original key, value, he
 timestamp and offset. A compacted topic keeps the gaps between its offsets, and is
 compacted again once it is restored.
 
-mrctl also restores the committed offsets of consumer groups. It skips consumer groups
-that have members in the target cluster. It also skips groups whose committed offsets in
-the target cluster differ from the backup.
+mrctl also restores what belongs to the records: schemas, deny ACLs, committed offsets
+and queues. Without --topic, it adds users, ACLs, quotas and cluster-wide defaults. If
+something cannot be restored, mrctl fails before it creates a topic, and names the flag
+that gives it up.
 
 Queues get their unfinished and dead records back. Jobs that were finished after the
 backup are delivered again.
-
-By default, users and ACLs are restored only if the target cluster has no ACLs and at
-most one user. Use --users to override that default.
 
 --until TIME does a point-in-time restore: mrctl restores only the data that the cluster
 stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
@@ -52,7 +51,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	r := backup.RestoreOptions{}
 	var s3 s3Flags
 	var until, users string
-	var fromRemote, skipDamaged bool
+	var fromRemote, skipDamaged, rewind bool
 	cmd := &cobra.Command{
 		Use: "restore " + locationUsagePlaceholder +
 			" [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
@@ -72,7 +71,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--as requires exactly one --topic"))
 			case f.Changed("as") && r.As == "":
 				return cli.UsageError(errors.New("--as must not be empty"))
-			case r.RewindConsumers && !f.Changed("until"):
+			case f.Changed("rewind-consumers") && !f.Changed("until"):
 				return cli.UsageError(errors.New("--rewind-consumers requires --until"))
 			case fromRemote && (f.Changed("until") || f.Changed("users")):
 				return cli.UsageError(errors.New("--until and --users need a backup, not --from-remote"))
@@ -82,6 +81,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
 
+			r.NoRewind = !rewind
 			var err error
 			r.Users, err = parseUserRestorePolicy(users)
 			if err != nil {
@@ -137,11 +137,12 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&skipDamaged, "skip-damaged", false,
 		"with --from-remote, leave out and list the records that are missing or corrupt in the bucket")
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
-	f.BoolVar(&r.RewindConsumers, "rewind-consumers", false,
-		"with --until, take the committed offsets from the last backup before that time")
-	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, "+
-		"and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. "+
-		"On other clusters, or with --topic, the default is \"none\"")
+	f.BoolVar(&rewind, "rewind-consumers", true,
+		"with --until, take the committed offsets from the last backup before that time; "+
+			"false takes them from the next backup, so applications can skip input")
+	f.StringVar(&users, "users", "", "`policy` for users, ACLs and quotas: \"add\" restores the missing ones, and "+
+		"\"none\" only the deny ACLs of the topics. The default is \"none\" with --topic or --from-remote, and "+
+		"otherwise \"add\" on a cluster with no allow ACLs and at most one user")
 	f.StringArrayVar(&r.Topics, "topic", nil,
 		"restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
@@ -152,6 +153,10 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 		"leave compaction off for the topics that were compacted when they were backed up")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false,
 		"do not restore queues or the committed offsets of consumer groups")
+	f.BoolVar(&r.NoQueues, "no-queues", false, "do not restore queues")
+	f.BoolVar(&r.NoProtection, "no-protection", false,
+		"restore protected records without their deny ACLs, and even if anyone can read them in this cluster")
+	f.BoolVar(&r.NoDefaults, "no-defaults", false, "do not restore the cluster-wide defaults")
 	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; "+
 		"use this if the target cluster's version is too old to keep the original offsets")
 	return cmd
@@ -285,7 +290,7 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 	skipped := map[string]string{}
 	for _, r := range restored {
 		for _, g := range r.Groups {
-			skipped[g.Name] = g.Left
+			skipped[g.Name] = cmp.Or(skipped[g.Name], g.Left)
 		}
 	}
 
