@@ -45,6 +45,8 @@ const (
 	Defaults       Kind = "cluster-wide defaults"
 	ProducerState  Kind = "producer state"
 	ClusterMembers Kind = "nodes and replica placement"
+	Sessions       Kind = "members of consumer groups, and open transactions"
+	Administration Kind = "deleted topics, and the state of administrative commands"
 )
 
 // Row describes one kind of state.
@@ -59,7 +61,10 @@ type Row struct {
 
 var copiedByAll = [RouteCount]Treatment{Copied, Copied, Copied, Copied, Copied, Copied, Copied}
 
-// Table has a row for each kind of state.
+var omittedByAll = [RouteCount]Treatment{Omitted, Omitted, Omitted, Omitted, Omitted, Omitted, Omitted}
+
+// Table has a row for each kind of state. A test assigns everything that the state machines store to a
+// row, and the property test in test/e2e/copies checks the cells.
 var Table = []Row{
 	{Kind: Records, Flag: "--skip-damaged", Routes: copiedByAll},
 	{Kind: EndOffsets, Routes: copiedByAll},
@@ -94,6 +99,14 @@ var Table = []Row{
 		Kind:       ClusterMembers,
 		Routes:     [RouteCount]Treatment{Omitted, Omitted, Omitted, Omitted, Omitted, Omitted, Copied},
 		WhyOmitted: "the target has its own nodes",
+	},
+	{
+		Kind: Sessions, Routes: omittedByAll,
+		WhyOmitted: "they belong to running clients, which join or begin again",
+	},
+	{
+		Kind: Administration, Routes: omittedByAll,
+		WhyOmitted: "they describe one cluster's own upgrades, mirrors, restores, deletions and bucket",
 	},
 }
 
