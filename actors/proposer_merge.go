@@ -55,8 +55,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 
 	for i, p := range proposals {
 		payloadSize := p.encodedSize()
-		needsNewEntry := i > 0 &&
-			(p.Command.Kind == partition.KindReplacement || proposals[i-1].Command.Kind == partition.KindReplacement)
+		needsNewEntry := i > 0 && !canShareEntry(&proposals[i-1].Command, &p.Command)
 		if needsNewEntry || size > 0 && size+payloadSize > a.cfg.EntryBytesMax || i-first == a.cfg.TurnMessagesMax {
 			cutBefore(i)
 		}
@@ -65,4 +64,11 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 
 	cutBefore(len(proposals))
 	return entries
+}
+
+// canShareEntry reports whether two consecutive commands may be in one Raft entry. The output of
+// compaction needs its own entry, and all records of an entry have the same append time.
+func canShareEntry(a, b *partition.Command) bool {
+	return a.Kind != partition.KindReplacement && b.Kind != partition.KindReplacement &&
+		a.CopiedTimeMillis() == b.CopiedTimeMillis()
 }

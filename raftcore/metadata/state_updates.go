@@ -102,6 +102,7 @@ func shallowCopyTopic(t *metav1.Topic) *metav1.Topic {
 		UndeletedMs:  t.GetUndeletedMs(),
 		Mirror:       t.GetMirror(),
 		WasCompacted: t.GetWasCompacted(),
+		Restore:      t.GetRestore(),
 
 		IsOffsetsTopic: t.GetIsOffsetsTopic(),
 	}

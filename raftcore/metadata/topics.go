@@ -24,7 +24,7 @@ func (m *topicCommandHandler) createTopic(
 
 	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
 		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion),
-		validateCreateMirror(c, entryVersion))
+		validateCreateMirror(c, entryVersion), checkRestoreSupported(c.GetRestore(), entryVersion))
 	if err != nil {
 		return refusedOutcome(err)
 	}
@@ -48,6 +48,7 @@ func (m *topicCommandHandler) newTopic(c *metav1.CreateTopic) *metav1.Topic {
 		Config:       c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets(),
 		Mirror:       c.GetMirror(),
+		Restore:      c.GetRestore(),
 	}
 }
 
@@ -101,6 +102,9 @@ func (m *topicCommandHandler) alterTopic(
 	err := cmp.Or(CheckNotOffsetsTopic(t, "alter"), checkSettingsSupported(c.GetSettings(), entryVersion))
 	if err != nil {
 		return refusedOutcome(err)
+	}
+	if c.GetRestore() != nil {
+		return m.updateRestore(t, c.GetRestore(), entryVersion, b)
 	}
 
 	next := shallowCopyTopic(t)

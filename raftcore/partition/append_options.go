@@ -46,6 +46,11 @@ type AppendOptions struct {
 	BaseOffset     raftcore.Offset // only with KeepOffsets
 	EarliestOffset raftcore.Offset // only with IsRetry
 	ExpectedOffset raftcore.Offset // only with IsConditional
+
+	// AppendTimeMillis is the Unix time at which the source of a restore or a mirror stored the batch,
+	// or 0 (see partitionState.appendTimeFor). It requires KeepOffsets and
+	// raftcore.FeatureCompleteCopies.
+	AppendTimeMillis int64
 }
 
 // Encoded options are a uvarint of these flags, followed by the values of the options that are set,
@@ -56,18 +61,20 @@ const (
 	flagOldestUnacked
 	flagLogAppendTime
 	flagIsConditional
+	flagHasAppendTime
 
 	knownAppendFlags = 1<<iota - 1
 )
 
-const appendOptionsBytesMax = 4 * binary.MaxVarintLen64
+const appendOptionsBytesMax = 5 * binary.MaxVarintLen64
 
 func (o *AppendOptions) appendTo(dst []byte) []byte {
 	flags := flagIf(o.KeepOffsets, flagKeepOffsets) |
 		flagIf(o.IsRetry, flagIsRetry) |
 		flagIf(o.OldestUnacked, flagOldestUnacked) |
 		flagIf(o.LogAppendTime, flagLogAppendTime) |
-		flagIf(o.IsConditional, flagIsConditional)
+		flagIf(o.IsConditional, flagIsConditional) |
+		flagIf(o.AppendTimeMillis != 0, flagHasAppendTime)
 	dst = binary.AppendUvarint(dst, flags)
 
 	if o.KeepOffsets {
@@ -78,6 +85,9 @@ func (o *AppendOptions) appendTo(dst []byte) []byte {
 	}
 	if o.IsConditional {
 		dst = binary.AppendUvarint(dst, uint64(o.ExpectedOffset))
+	}
+	if o.AppendTimeMillis != 0 {
+		dst = binary.AppendUvarint(dst, uint64(o.AppendTimeMillis))
 	}
 	return dst
 }
@@ -107,6 +117,9 @@ func (f *varintFieldDecoder) readAppendOptions() AppendOptions {
 	}
 	if o.IsConditional {
 		o.ExpectedOffset = f.offset()
+	}
+	if flags&flagHasAppendTime != 0 {
+		o.AppendTimeMillis = f.readAppendTime()
 	}
 	return o
 }

@@ -18,6 +18,9 @@ func (r batchRules) hasValidAttributes(info *recordbatch.Info, opts *AppendOptio
 		(info.Control || opts.KeepOffsets || !r.clusterVersion.Has(raftcore.FeatureTransactions)) {
 		return false
 	}
+	if opts.AppendTimeMillis != 0 && (!opts.KeepOffsets || !r.clusterVersion.Has(raftcore.FeatureCompleteCopies)) {
+		return false
+	}
 	return !info.LogAppendTime || r.clusterVersion.Has(raftcore.FeatureLogAppendTime)
 }
 

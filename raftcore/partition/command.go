@@ -50,6 +50,8 @@ type entryContext struct {
 	index         raftcore.Index
 	startOffset   raftcore.Offset // the high watermark before the entry
 	hasOneCommand bool
+	// appendTimeFloorMillis is the earliest append time that the entry's records may get.
+	appendTimeFloorMillis int64
 }
 
 // applyCommand applies c. A command is Invalid if its body is malformed, or if the cluster version
@@ -59,7 +61,7 @@ func (m *StateMachine) applyCommand(c *Command, entry entryContext, b *store.Bat
 
 	switch c.Kind {
 	case KindAppend:
-		return m.applyRecordBatch(c.Body, &c.Options, b)
+		return m.applyRecordBatch(c.Body, &c.Options, entry, b)
 
 	case KindTruncation:
 		if t, ok := decodeTruncation(c.Body); ok && (t.Into == 0 || version.Has(raftcore.FeatureDeleteRecords)) {
@@ -87,7 +89,7 @@ func (m *StateMachine) applyCommand(c *Command, entry entryContext, b *store.Bat
 		}
 
 	case KindSkip:
-		if s, ok := decodeSkip(c.Body); ok && version.Has(raftcore.FeatureMirror) {
+		if s, ok := decodeSkip(c.Body); ok && version.Has(s.requiredFeature()) {
 			return m.applySkip(s)
 		}
 

@@ -35,7 +35,9 @@ const (
 //   - stateFormat5, stateFormat6 and indexRowFormat4 require raftcore.Version8. They are used only
 //     for values that need their additional fields.
 //   - stateFormat7 requires raftcore.Version10, and is used only for a tiered partition.
+//   - stateFormat8 requires raftcore.Version12, and is used only while copiedTimeMillis is set.
 const (
+	stateFormat8          = 8
 	stateFormat7          = 7
 	stateFormat6          = 6
 	stateFormat5          = 5
@@ -51,7 +53,7 @@ const (
 
 // These are upper bounds on the encoded sizes of stored values, used to allocate buffers.
 const (
-	stateBytesMax = 1 + 27*binary.MaxVarintLen64
+	stateBytesMax = 1 + 28*binary.MaxVarintLen64
 	// indexRowBytesMax excludes the row's skippedPayloadIndexes, which take one varint each.
 	indexRowBytesMax        = 1 + 6*binary.MaxVarintLen64
 	timeIndexBlockBytesMax  = 1 + binary.MaxVarintLen64
@@ -71,6 +73,9 @@ type partitionState struct {
 	logStart      raftcore.Offset
 	// logAppendTimeMillis is the latest time, by the Raft leader's clock, of any applied entry.
 	logAppendTimeMillis int64
+	// copiedTimeMillis is the append time of the last batch if that batch was copied with its
+	// original time, and 0 otherwise.
+	copiedTimeMillis int64
 	// totalBytesWritten is the total size of all batches ever appended. bytesBeforeLogStart is the
 	// part of that total in Raft entries whose records have all been deleted or compacted. The rest
 	// is the size of the batches that the offset index still covers.
@@ -118,7 +123,7 @@ type offsetIndexRow struct {
 	firstOffset raftcore.Offset // also the row's key
 	raftIndex   raftcore.Index
 	// logAppendTimeMillis is the latest time, by the Raft leader's clock, of this or any earlier
-	// Raft entry. It never decreases from row to row.
+	// Raft entry, or the original append time of copied batches. It never decreases from row to row.
 	logAppendTimeMillis   int64
 	offsetCount           int64  // number of offsets in the range, including any gaps
 	cumulativeBytesBefore uint64 // total size of all batches written before this row
@@ -167,7 +172,9 @@ func stateFormatForVersion(v raftcore.Version) byte {
 
 func appendPartitionState(dst []byte, b partitionState) []byte {
 	version := stateFormatForVersion(b.clusterVersion)
-	if b.remote != (RemoteState{}) {
+	if b.copiedTimeMillis != 0 {
+		version = stateFormat8
+	} else if b.remote != (RemoteState{}) {
 		version = stateFormat7
 	} else if b.transactions != (transactionOffsets{}) {
 		version = stateFormat6
@@ -203,6 +210,9 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 	}
 	if version >= stateFormat7 {
 		dst = b.remote.appendTo(dst)
+	}
+	if version >= stateFormat8 {
+		dst = binary.AppendUvarint(dst, uint64(b.copiedTimeMillis))
 	}
 	return dst
 }
@@ -331,7 +341,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
 
-	f := newVarintFieldDecoder(value, stateFormat2, stateFormat7)
+	f := newVarintFieldDecoder(value, stateFormat2, stateFormat8)
 	b := partitionState{
 		highWatermark:       raftcore.Offset(f.uvarintAtMost(offsetMax)),
 		logStart:            raftcore.Offset(f.uvarintAtMost(offsetMax)),
@@ -368,6 +378,11 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	}
 	if f.formatVersion >= stateFormat7 {
 		b.remote = f.readRemoteState(&b)
+	}
+	if f.formatVersion >= stateFormat8 {
+		b.copiedTimeMillis = f.readAppendTime()
+		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompleteCopies) ||
+			b.copiedTimeMillis > b.logAppendTimeMillis
 	}
 	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten ||
 		b.firstIndexedOffset() == b.highWatermark && b.uncompactedBytes() != 0 {

@@ -39,6 +39,7 @@ type StateMachine struct {
 	// commands and rejected batches.
 	skippedPayloadIndexes []uint64
 	entryMaxTimestamp     int64 // largest timestamp of the accepted records
+	entryAppendTimeMillis int64 // latest append time of the accepted records
 	// entryKeepsOriginalOffsets is true if an accepted batch is stored at its original offset (see
 	// AppendOptions.KeepOffsets).
 	entryKeepsOriginalOffsets bool
@@ -70,10 +71,16 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.expireSessionsOnApply(len(e.Payloads), b)
 	m.skippedPayloadIndexes = m.skippedPayloadIndexes[:0]
 	m.entryMaxTimestamp = math.MinInt64
+	m.entryAppendTimeMillis = math.MinInt64
 	m.entryKeepsOriginalOffsets = false
 
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
-	entry := entryContext{index: at.Index, startOffset: before.highWatermark, hasOneCommand: len(e.Payloads) == 1}
+	entry := entryContext{
+		index:                 at.Index,
+		startOffset:           before.highWatermark,
+		hasOneCommand:         len(e.Payloads) == 1,
+		appendTimeFloorMillis: before.lastAppendTimeBound(),
+	}
 	for i, payload := range e.Payloads {
 		c := DecodeCommand(payload, m.state.clusterVersion)
 		outcomes[i] = m.applyCommand(&c, entry, b)
@@ -84,6 +91,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 			continue
 		}
 		m.state.totalBytesWritten += uint64(c.Size())
+		m.advanceAppendTime(c.CopiedTimeMillis(), entry.appendTimeFloorMillis)
 	}
 
 	if m.state.logStart != before.logStart {
@@ -118,7 +126,9 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	m.state.clusterVersion = v
 }
 
-func (m *StateMachine) applyRecordBatch(batch []byte, opts *AppendOptions, b *store.Batch) raftcore.Outcome {
+func (m *StateMachine) applyRecordBatch(
+	batch []byte, opts *AppendOptions, entry entryContext, b *store.Batch,
+) raftcore.Outcome {
 	if len(batch) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
@@ -159,8 +169,8 @@ func (m *StateMachine) applyRecordBatch(batch []byte, opts *AppendOptions, b *st
 	}
 
 	if needsLogAppendTime(&info, opts) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
-		info.MaxTimestamp = m.state.logAppendTimeMillis
-		o.Value = LogAppendTime(m.state.logAppendTimeMillis)
+		info.MaxTimestamp = m.state.appendTimeFor(opts.AppendTimeMillis, entry.appendTimeFloorMillis)
+		o.Value = LogAppendTime(info.MaxTimestamp)
 	}
 	if o.Verdict == raftcore.Accepted {
 		o.Offset = m.acceptBatch(&info, opts, session)
@@ -182,6 +192,10 @@ func (m *StateMachine) checkProducerSequence(
 	o.Count = uint32(info.Count)
 	o.Verdict, o.Offset = s.checkSequence(m.producerSessions.dedupWindowOf(s), info.Epoch,
 		info.BaseSequence, info.Count)
+	if o.Verdict == raftcore.Duplicate && o.Offset < 0 && opts.AppendTimeMillis != 0 {
+		// A restore has more batches in flight than the session remembers, but chooses their offsets.
+		o.Offset = opts.BaseOffset
+	}
 	return o, at
 }
 
@@ -262,7 +276,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 		r := offsetIndexRow{
 			firstOffset:           first,
 			raftIndex:             at.Index,
-			logAppendTimeMillis:   m.state.logAppendTimeMillis,
+			logAppendTimeMillis:   m.entryAppendTimeMillis,
 			offsetCount:           int64(m.state.highWatermark - first),
 			cumulativeBytesBefore: before.totalBytesWritten,
 			skippedPayloadIndexes: m.skippedPayloadIndexes,

@@ -52,7 +52,8 @@ func (f *varintFieldDecoder) readRemoteState(b *partitionState) RemoteState {
 		First: f.offset(), End: f.offset(), bytesBeforeStart: f.uvarintAtMost(b.bytesBeforeLogStart),
 		Mark: f.readSweepMark(),
 	}
-	f.malformed = f.malformed || r == RemoteState{} || !b.clusterVersion.Has(raftcore.FeatureTieredStorage) ||
+	f.malformed = f.malformed || r == RemoteState{} && f.formatVersion < stateFormat8 ||
+		!b.clusterVersion.Has(raftcore.FeatureTieredStorage) ||
 		r.First > r.End || r.End > b.highWatermark || r.Mark.LogStart > b.logStart || r.Mark.RemoteEnd > r.End
 	return r
 }

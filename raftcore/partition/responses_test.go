@@ -40,7 +40,7 @@ func TestRetentionAfterUndelete(t *testing.T) {
 		{100 * hour, 24 * hour, false},
 		{hour, -48 * hour, false},
 	} {
-		got := Retention{Millis: c.millis, Bytes: 7, UndeletedMillis: undeleted}.At(undeleted + c.since)
+		got := Retention{Millis: c.millis, Bytes: 7}.WithPauseAfter(undeleted).At(undeleted + c.since)
 		if (got.Millis == 0) != c.suspended || got.Bytes != 7 {
 			t.Errorf(
 				"retention of %d ms, %d ms after an undelete = %+v, want Bytes 7 and time retention suspended = %v",

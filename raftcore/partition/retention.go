@@ -13,10 +13,8 @@ type Retention struct {
 	// Bytes is the size to retain; 0 means no limit. The oldest entries are deleted as long as at
 	// least this many bytes remain.
 	Bytes int64
-	// UndeletedMillis is the time at which the topic was last restored after a deletion, or 0 if it
-	// never was. Retention by age is suspended for a while after that time (see Retention.At).
-	UndeletedMillis int64
-	Hold            Hold
+	Pause Pause
+	Hold  Hold
 	// DeletesRemote deletes all records that are only in the bucket, after tiering is turned off.
 	DeletesRemote bool
 }
@@ -41,17 +39,45 @@ func (h Hold) applies(v store.View, prefix []byte, b *partitionState, nowMillis 
 	return b.uncompactedBytes()-beforeCut < h.BytesMax, err
 }
 
-// undeleteGraceMillisMax is the longest time for which retention by age is suspended after a
-// deleted topic is restored (undeleted).
-const undeleteGraceMillisMax = 24 * 3600 * 1000
+// Pause suspends retention by age after an undelete, and during and after a restore. Otherwise records
+// that aged while consumers could not read them would be deleted immediately.
+type Pause struct{ StartMillis, EndMillis int64 }
 
-// At returns the retention policy that applies at nowMillis. After a deleted topic is restored
-// (undeleted), retention by age is suspended for one retention period, or a day if that is shorter.
-// Otherwise records that aged while the topic was deleted would expire before consumers could read
-// them.
+const (
+	// pauseMillisMax is the longest pause after an undelete or a finished restore.
+	pauseMillisMax = 24 * 3600 * 1000
+	// unfinishedRestorePauseMillis limits the pause of a restore that is never resumed.
+	unfinishedRestorePauseMillis = 7 * 24 * 3600 * 1000
+)
+
+// WithPauseAfter returns r with a pause of one retention period, or a day if that is shorter, from the
+// Unix time at which the records became readable again. A time of 0 adds no pause.
+func (r Retention) WithPauseAfter(readableMillis int64) Retention {
+	return r.withPause(readableMillis, min(r.Millis, pauseMillisMax))
+}
+
+// WithPauseForRestore returns r with the pause for a restore that was running at the given Unix time.
+func (r Retention) WithPauseForRestore(runningMillis int64) Retention {
+	return r.withPause(runningMillis, unfinishedRestorePauseMillis)
+}
+
+// withPause keeps the pause that ends last.
+func (r Retention) withPause(startMillis, millis int64) Retention {
+	if r.Millis > 0 && startMillis > 0 && startMillis+millis > r.Pause.EndMillis {
+		r.Pause = Pause{StartMillis: startMillis, EndMillis: startMillis + millis}
+	}
+	return r
+}
+
+// Applies reports whether retention by age is suspended at nowMillis. It ignores a pause that starts
+// more than a day later, which a wrong clock must have dated.
+func (p Pause) Applies(nowMillis int64) bool {
+	return p != Pause{} && nowMillis > p.StartMillis-pauseMillisMax && nowMillis < p.EndMillis
+}
+
+// At returns the retention policy that applies at nowMillis.
 func (r Retention) At(nowMillis int64) Retention {
-	since := nowMillis - r.UndeletedMillis
-	if r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
+	if r.Pause.Applies(nowMillis) {
 		r.Millis = 0
 	}
 	return r

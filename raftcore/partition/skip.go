@@ -7,17 +7,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Skip advances the high watermark from From to To without storing records. A mirror uses it when
-// the source's log ends in transaction markers or aborted records, because consumers commit the
-// offset after those.
+// Skip advances the high watermark from From to To without storing records. A mirror or a restore
+// uses it when the source's log ends in transaction markers or aborted records, because consumers
+// commit the offset after those.
 //
 // A read returns a commit marker at offset To-1, which moves Kafka clients past the gap.
-type Skip struct{ From, To raftcore.Offset }
+type Skip struct {
+	From, To raftcore.Offset
+	// AppendTimeMillis is like AppendOptions.AppendTimeMillis. Without it, the gap gets the current
+	// time, and so does every later batch.
+	AppendTimeMillis int64
+}
+
+func (s Skip) requiredFeature() raftcore.Feature {
+	if s.AppendTimeMillis != 0 {
+		return raftcore.FeatureCompleteCopies
+	}
+	return raftcore.FeatureMirror
+}
 
 // Command returns the command that applies s. It requires raftcore.FeatureMirror.
 func (s Skip) Command() Command {
 	body := binary.AppendUvarint(nil, uint64(s.From))
-	return Command{Kind: KindSkip, Body: binary.AppendUvarint(body, uint64(s.To))}
+	body = binary.AppendUvarint(body, uint64(s.To))
+	if s.AppendTimeMillis != 0 {
+		body = binary.AppendUvarint(body, uint64(s.AppendTimeMillis))
+	}
+	return Command{Kind: KindSkip, Body: body}
 }
 
 // IsValid reports whether s skips at least one offset, and ends at or below BaseOffsetMax.
@@ -26,6 +42,9 @@ func (s Skip) IsValid() bool { return s.From >= 0 && s.From < s.To && s.To <= Ba
 func decodeSkip(body []byte) (Skip, bool) {
 	f := varintFieldDecoder{unreadBytes: body}
 	s := Skip{From: f.offset(), To: f.offset()}
+	if len(f.unreadBytes) > 0 {
+		s.AppendTimeMillis = f.readAppendTime()
+	}
 	return s, !f.malformed && len(f.unreadBytes) == 0 && s.IsValid()
 }
 

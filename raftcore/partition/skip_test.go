@@ -55,7 +55,7 @@ func TestConditionRequiresExactOffset(t *testing.T) {
 	for _, expected := range []raftcore.Offset{1, 3} {
 		want := &UnexpectedOffsetError{Expected: expected, HighWatermark: 2}
 		next := conditionalAppend(producerBatch(7, 2, 1), expected)
-		for _, o := range w.applyInOneEntry(next, Skip{expected, 9}.Command()) {
+		for _, o := range w.applyInOneEntry(next, Skip{From: expected, To: 9}.Command()) {
 			if o.Verdict != raftcore.Refused || !reflect.DeepEqual(o.Value, want) {
 				t.Errorf("Apply(command that expects %d) = %+v, want Refused with %v", expected, o, want)
 			}
@@ -69,13 +69,13 @@ func TestConditionRequiresExactOffset(t *testing.T) {
 
 func TestConditionHasNoLegacyForm(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
-	got := w.applyInOneEntry(conditionalAppend(nonIdempotentBatch(1), 0), Skip{0, 5}.Command())
+	got := w.applyInOneEntry(conditionalAppend(nonIdempotentBatch(1), 0), Skip{From: 0, To: 5}.Command())
 	expectOutcomes(t, got, "invalid -1", "invalid -1")
 }
 
 func TestSkipRejectsInvalidRange(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version9)
-	for _, s := range []Skip{{0, 0}, {0, -1}, {-1, 1}, {0, BaseOffsetMax + 1}} {
+	for _, s := range []Skip{{To: 0}, {To: -1}, {From: -1, To: 1}, {To: BaseOffsetMax + 1}} {
 		expectOutcomes(t, w.applyInOneEntry(s.Command()), "invalid -1")
 	}
 }
@@ -83,8 +83,8 @@ func TestSkipRejectsInvalidRange(t *testing.T) {
 func TestSkipLeavesReadableGap(t *testing.T) {
 	const far = 1 << 40
 	commands := []Command{
-		conditionalAppend(batchWithTimestamps(10, 20), 0), Skip{2, 10}.Command(),
-		conditionalAppend(batchWithTimestamps(30), 10), Skip{11, far}.Command(),
+		conditionalAppend(batchWithTimestamps(10, 20), 0), Skip{From: 2, To: 10}.Command(),
+		conditionalAppend(batchWithTimestamps(30), 10), Skip{From: 11, To: far}.Command(),
 	}
 
 	for perEntry := 1; perEntry <= len(commands); perEntry++ {

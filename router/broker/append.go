@@ -96,6 +96,9 @@ func (s *Appender) prepareAppend(
 	if err := s.validator.checkExpectedOffset(item); err != nil {
 		return err
 	}
+	if err := s.validator.checkAppendTime(item); err != nil {
+		return err
+	}
 	if err := s.validator.checkOffsetsTopicWriter(ctx, item); err != nil {
 		return err
 	}
@@ -158,6 +161,8 @@ func (s *Appender) prepareAppend(
 
 		IsConditional:  item.ExpectedOffset != nil,
 		ExpectedOffset: raftcore.Offset(item.GetExpectedOffset()),
+
+		AppendTimeMillis: item.GetAppendTimeMs(),
 	})
 	a.Msg.FirstSentAgoMillis = millisSinceFirstSent(item)
 	s.deps.Proposer.Prepare(&a.Proposal)

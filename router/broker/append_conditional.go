@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -19,6 +20,20 @@ func (s *batchValidator) checkExpectedOffset(it *multiraftv1.AppendItem) error {
 	if o := raftcore.Offset(it.GetExpectedOffset()); o < 0 || o > partition.BaseOffsetMax {
 		return reason.InvalidField("expected_offset", "%d is out of range: the offset must be 0 to %d",
 			o, int64(partition.BaseOffsetMax))
+	}
+	return nil
+}
+
+// checkAppendTime validates the original append time of a copied batch. It relies on the permission
+// check for keep_offsets.
+func (s *batchValidator) checkAppendTime(it *multiraftv1.AppendItem) error {
+	switch {
+	case it.GetAppendTimeMs() == 0:
+		return nil
+	case it.GetAppendTimeMs() < 0 || !it.GetKeepOffsets():
+		return reason.InvalidField("append_time_ms", "must be positive, and requires keep_offsets")
+	case !s.backend.Table().Meta.Version().Has(raftcore.FeatureCompleteCopies):
+		return request.NeedsUpgrade(s.backend, "keeping append times", raftcore.FeatureCompleteCopies)
 	}
 	return nil
 }
@@ -59,7 +74,11 @@ func (s *Appender) prepareSkip(ctx context.Context, a *InFlightAppend, it *multi
 			"requires keep_offsets and expected_offset, and cannot be part of a transaction")
 	}
 
-	skip := partition.Skip{From: raftcore.Offset(it.GetExpectedOffset()), To: raftcore.Offset(it.GetSkipTo())}
+	skip := partition.Skip{
+		From:             raftcore.Offset(it.GetExpectedOffset()),
+		To:               raftcore.Offset(it.GetSkipTo()),
+		AppendTimeMillis: it.GetAppendTimeMs(),
+	}
 	if !skip.IsValid() {
 		return reason.InvalidField("skip_to", "%d is out of range: the offset must be %d to %d",
 			skip.To, skip.From+1, int64(partition.BaseOffsetMax))

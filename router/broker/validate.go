@@ -86,7 +86,7 @@ func (s *batchValidator) validateAppendItem(
 
 // prepareForForwarding checks and converts an item that this node forwards to the leader.
 func (s *batchValidator) prepareForForwarding(ctx context.Context, it *multiraftv1.AppendItem) error {
-	if err := cmp.Or(s.checkExpectedOffset(it), s.checkOffsetsTopicWriter(ctx, it)); err != nil {
+	if err := cmp.Or(s.checkExpectedOffset(it), s.checkAppendTime(it), s.checkOffsetsTopicWriter(ctx, it)); err != nil {
 		return err
 	}
 	return s.encodeRecordsForForwarding(it)

@@ -28,10 +28,11 @@ func RetentionPolicyOf(t *metav1.Topic) partition.Retention {
 	}
 
 	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
-	if r.Millis > 0 {
-		r.UndeletedMillis = t.GetUndeletedMs()
+	r = r.WithPauseAfter(t.GetUndeletedMs())
+	if t.GetRestore().GetFinished() {
+		return r.WithPauseAfter(t.GetRestore().GetTimeMs())
 	}
-	return r
+	return r.WithPauseForRestore(t.GetRestore().GetTimeMs())
 }
 
 const (

@@ -1369,7 +1369,7 @@ type AlterTopicRequest struct {
 	FromSource bool `protobuf:"varint,8,opt,name=from_source,json=fromSource,proto3" json:"from_source,omitempty"`
 	// New state of a topic that a restore created. RESTORE_STATE_RUNNING renews the pause of
 	// time-based retention. The state of a finished restore no longer changes. A request with this
-	// field must change nothing else, and needs only the permission to create the topic.
+	// field must change nothing else, and needs the alter permission on the topic.
 	RestoreState  RestoreState `protobuf:"varint,9,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

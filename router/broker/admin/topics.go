@@ -70,6 +70,11 @@ func (s *TopicAdmin) createTopicAsLeader(
 		return nil, err
 	}
 
+	restore, err := s.restoreMarkOfNewTopic(req)
+	if err != nil {
+		return nil, err
+	}
+
 	// As in Kafka, an application that ensures that its topic exists needs no quota.
 	added := int(req.GetPartitions())
 	if _, exists := s.deps.Backend.Table().Meta.TopicByName(req.GetName()); exists {
@@ -88,6 +93,7 @@ func (s *TopicAdmin) createTopicAsLeader(
 			AutoCreate:   req.GetAutoCreate(),
 			Assignments:  toMetadataAssignments(req.GetAssignments()),
 			Mirror:       mirror,
+			Restore:      restore,
 		}},
 	})
 	if err != nil {
@@ -193,8 +199,8 @@ func (s *TopicAdmin) ListTopics(
 }
 
 func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
-	resp := &multiraftv1.ListTopicsResponse{}
 	meta := s.deps.Backend.Table().Meta
+	resp := &multiraftv1.ListTopicsResponse{ClusterVersion: uint32(meta.Version())}
 	for _, t := range meta.TopicsByName() {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name:       t.GetName(),
@@ -208,6 +214,7 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 			Internal:   t.GetIsOffsetsTopic(),
 
 			RetentionDefaults: t.GetConfig().GetRetentionDefaults(),
+			RestoreState:      restoreStateOf(t),
 		})
 	}
 	return resp

@@ -95,7 +95,7 @@ func (s *TopicAdmin) AlterTopic(
 	defer endCall()
 
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil &&
-		len(req.GetSettings()) == 0 {
+		len(req.GetSettings()) == 0 && req.GetRestoreState() == 0 {
 		return nil, reason.InvalidField("retention_ms",
 			"the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
 	}
@@ -175,6 +175,10 @@ func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfi
 // Kafka configs against the new replication factor. If a config such as retention.ms changes, the
 // command also updates the topic's retention limits.
 func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+	if req.GetRestoreState() != 0 {
+		return s.buildRestoreCommand(id, req)
+	}
+
 	c := &metav1.AlterTopic{
 		TopicId:        id,
 		RetentionMs:    req.RetentionMs,

@@ -61,6 +61,9 @@ func (s *TopicAdmin) describeTopic(
 		Following:           metadata.IsFollowing(topic),
 		WasTiered:           topic.GetConfig().GetWasTiered(),
 		RetentionDefaults:   topic.GetConfig().GetRetentionDefaults(),
+
+		RestoreState:           restoreStateOf(topic),
+		RetentionPausedUntilMs: s.retentionPauseEnd(topic),
 	}
 
 	if p := m.LeaderPreference(topic); len(p.Racks) > 0 {

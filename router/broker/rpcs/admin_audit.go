@@ -44,6 +44,9 @@ func alterTopicAction(meta *metadata.State, r *multiraftv1.AlterTopicRequest) au
 	if r.Compacting != nil {
 		a = a.WithDetail("compacting", r.GetCompacting())
 	}
+	if r.GetRestoreState() != 0 {
+		a = a.WithDetail("restore_state", r.GetRestoreState().String())
+	}
 	return withSettings(a, r.GetSettings())
 }
 

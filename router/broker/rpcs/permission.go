@@ -131,6 +131,13 @@ func toCreateTopic[R any](name func(R) string) Permission {
 	})
 }
 
+// onNewTopic is like onTopic, but for a topic that the request creates.
+func onNewTopic(op acl.Operation) Permission {
+	return newPermission(op, "topic:new", func(a *Authorizer, r interface{ GetName() string }) error {
+		return a.gate.May(a.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
+	})
+}
+
 func onConsumerGroup(op acl.Operation) Permission {
 	return newPermission(op, "group:g", func(a *Authorizer, r interface{ GetGroup() string }) error {
 		return a.gate.May(a.ctx, op, acl.Resource{Kind: acl.Group, Name: r.GetGroup()})

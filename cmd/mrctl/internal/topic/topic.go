@@ -113,6 +113,10 @@ type Description struct {
 	CompactionEnabled bool `json:"compacting"`
 	// LeaderPreference is the value of leaders.preference that applies, if it names any racks.
 	LeaderPreference string `json:"leader_preference,omitempty"`
+	// RestoreUnfinished is true while the restore that created the topic runs or is interrupted.
+	RestoreUnfinished bool `json:"restore_unfinished,omitempty"`
+	// RetentionPausedUntilMs is the Unix time at which time-based retention resumes.
+	RetentionPausedUntilMs int64 `json:"retention_paused_until_ms,omitempty"`
 
 	leaderPreferenceText string
 }
@@ -197,6 +201,9 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 		CompactionEnabled: desc.GetCompacting(),
 		LeaderPreference:  desc.GetLeaderPreference(),
 
+		RestoreUnfinished:      desc.GetRestoreState() == multiraftv1.RestoreState_RESTORE_STATE_RUNNING,
+		RetentionPausedUntilMs: desc.GetRetentionPausedUntilMs(),
+
 		leaderPreferenceText: describeLeaderPreference(desc),
 	}
 
@@ -227,6 +234,14 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID,
 		len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	if t.RetentionPausedUntilMs > 0 {
+		fmt.Fprintf(w, "RETENTION-PAUSED-UNTIL\t%s\n",
+			time.UnixMilli(t.RetentionPausedUntilMs).UTC().Format(time.RFC3339))
+	}
+	if t.RestoreUnfinished {
+		fmt.Fprintln(w, "RESTORE\tunfinished; if it was interrupted, run mrctl restore again")
+	}
+
 	topicSettings(t.TopicConfigs).writeText(w, t.CompactionEnabled)
 	if t.leaderPreferenceText != "" {
 		fmt.Fprintf(w, "LEADER-PREFERENCE\t%s\n", t.leaderPreferenceText)
