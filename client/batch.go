@@ -87,6 +87,7 @@ type batch struct {
 	queue               *partitionQueue
 	builder             recordbatch.Builder // holds the records until the batch is encoded
 	reservedBufferBytes int                 // size that counts against the Producer's buffer
+	appendTimeMillis    int64               // the argument of AppendBatchWithTime, or 0
 
 	// isAlreadyEncoded is true if AppendBatch or the compressor has supplied the batch's encoded
 	// bytes. The builder field is then unused.

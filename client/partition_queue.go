@@ -15,7 +15,8 @@ import (
 // Three invariants keep records in order and prevent duplicates:
 //
 //   - Only the oldest ProducerConfig.InFlight unacknowledged batches are sent. The partition
-//     remembers that many batches, so it can recognize a retry of any of them.
+//     remembers that many batches, so it can recognize a retry of any of them. See sendWindow for
+//     the exception.
 //   - After an error, nothing is sent until every batch in flight has a response. The
 //     unacknowledged batches are then resent in order, with identical bytes.
 //   - Only an error for the oldest batch can be final. An error for a later batch, such as
@@ -90,13 +91,35 @@ func (q *partitionQueue) shouldCloseOpenBatch(now time.Time, linger time.Duratio
 		(q.flushRequested || !now.Before(q.openBatch.ack.Queued.Add(linger)))
 }
 
+const (
+	// timedWindowBytesMax limits the batches with append times that sendWindow allows in flight.
+	timedWindowBytesMax = 1 << 20
+	// timedBatchBytesMin is the least size for which such a batch counts, in the window and the buffer.
+	timedBatchBytesMin = 2 << 10
+)
+
+// sendWindow returns the batches that may be in flight. Batches with different append times cannot be
+// merged, so a restore may send many small ones. The partition recognizes a retry of any such batch,
+// so the default window grows for them.
+func (q *partitionQueue) sendWindow(inFlightMax int) []*batch {
+	timed, bytes := 0, 0
+	for _, b := range q.closedBatches {
+		bytes += b.reservedBufferBytes
+		if b.appendTimeMillis == 0 || bytes > timedWindowBytesMax || inFlightMax < dedupWindowSize {
+			break
+		}
+		timed++
+	}
+	return q.closedBatches[:max(timed, min(len(q.closedBatches), inFlightMax))]
+}
+
 // nextSendableBatch returns the next batch that can be sent now, or nil.
 func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batch {
 	if q.pausedAfterError || now.Before(q.backoffUntil) {
 		return nil
 	}
 
-	for _, b := range q.closedBatches[:min(len(q.closedBatches), inFlightMax)] {
+	for _, b := range q.sendWindow(inFlightMax) {
 		if !b.isWaitingToBeSent() {
 			continue
 		}

@@ -255,6 +255,15 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 // With ProducerConfig.KeepOffsets, the batch keeps its base offset. Without that option,
 // AppendBatch rejects a batch from which compaction has removed records.
 func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byte) (Ticket, error) {
+	return p.AppendBatchWithTime(ctx, partition, encoded, time.Time{})
+}
+
+// AppendBatchWithTime is like [Producer.AppendBatch], but the batch keeps the append time that it had at
+// its source, unless appendTime is zero. The partition uses no earlier time than that of its previous
+// batch, and none in the future. A time requires ProducerConfig.KeepOffsets and cluster version 12.
+func (p *Producer) AppendBatchWithTime(
+	ctx context.Context, partition int, encoded []byte, appendTime time.Time,
+) (Ticket, error) {
 	if err := p.checkPartition(partition); err != nil {
 		return Ticket{}, err
 	}
@@ -291,7 +300,11 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if err := p.reserveBuffer(ctx, len(encoded)); err != nil {
+	bufferBytes := len(encoded)
+	if !appendTime.IsZero() {
+		bufferBytes = max(bufferBytes, timedBatchBytesMin)
+	}
+	if err := p.reserveBuffer(ctx, bufferBytes); err != nil {
 		return Ticket{}, err
 	}
 
@@ -300,7 +313,8 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	b := newBatch(q, now)
 	b.isAlreadyEncoded = true
 	b.encodedWithoutSequence = slices.Clone(encoded)
-	b.reservedBufferBytes = len(encoded)
+	b.reservedBufferBytes = bufferBytes
+	b.appendTimeMillis = unixMillisOrZero(appendTime)
 	b.ack.Records = info.Count
 	q.enqueue(b, now)
 	p.sendAndScheduleQueue(q, now)

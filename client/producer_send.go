@@ -97,6 +97,7 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 		FirstSentMsAgo:  b.millisSinceFirstSend(now),
 		KeepTimestamps:  p.cfg.KeepTimestamps,
 		KeepOffsets:     p.cfg.KeepOffsets,
+		AppendTimeMs:    b.appendTimeMillis,
 		TransactionalId: p.transactionalID,
 		Content:         &multiraftv1.AppendItem_Batch{Batch: b.encodedWithSequence},
 	}
@@ -326,7 +327,7 @@ func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
 	}
 
 	// The wait for a response starts when the upload has ended.
-	for _, sent := range q.closedBatches[:min(len(q.closedBatches), p.cfg.InFlight)] {
+	for _, sent := range q.sendWindow(p.cfg.InFlight) {
 		if sent.inFlightSender != nil && sent.inFlightSender.mayBeUploading(sent.requestID, now) {
 			sent.lastSentAt = now
 		}

@@ -72,6 +72,9 @@ type NewTopic struct {
 	// If it is nil, the topic is compacted if its cleanup.policy includes compact. If it is true,
 	// the policy must include compact.
 	Compacting *bool
+	// Restore, if not nil, marks the topic as being restored, which pauses its time-based retention; see
+	// [Restores.SetState]. It requires cluster version 12 and the alter permission on the topic.
+	Restore *multiraftv1.TopicRestore
 }
 
 func (t *NewTopic) toCreateRequest(requestID []byte) *multiraftv1.CreateTopicRequest {
@@ -84,6 +87,7 @@ func (t *NewTopic) toCreateRequest(requestID []byte) *multiraftv1.CreateTopicReq
 		FirstOffsets: t.FirstOffsets,
 		Settings:     settingsToProto(t.Settings),
 		Compacting:   t.Compacting,
+		Restore:      t.Restore,
 	}
 }
 

@@ -54,6 +54,9 @@ func (s *adminService) CreateTopic(
 	t.retention = req.GetRetention()
 	t.topicConfigs, t.compactionEnabled = req.GetSettings(), isCompactionRequested(req)
 	t.initLogStartOffsets(req.GetFirstOffsets())
+	if req.GetRestore() != nil {
+		t.restoreState = multiraftv1.RestoreState_RESTORE_STATE_RUNNING
+	}
 
 	s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())] = t.id
 	if s.cluster.faultToInject(Call{Node: s.nodeID}) == BreakAfter {
@@ -106,6 +109,7 @@ func (s *adminService) AlterTopic(
 	}
 
 	t.retention = r
+	t.restoreState = max(t.restoreState, req.GetRestoreState())
 	if req.Compacting != nil {
 		t.compactionEnabled = req.GetCompacting()
 	}
@@ -173,7 +177,7 @@ func (s *adminService) ListTopics(
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
 
-	resp := &multiraftv1.ListTopicsResponse{}
+	resp := &multiraftv1.ListTopicsResponse{ClusterVersion: s.cluster.clusterVersion}
 	for _, t := range s.cluster.topics {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name:       t.name,
@@ -183,6 +187,8 @@ func (s *adminService) ListTopics(
 			Retention:  t.retention,
 			Settings:   t.topicConfigs,
 			Compacting: t.compactionEnabled,
+
+			RestoreState: t.restoreState,
 		})
 	}
 

@@ -95,6 +95,7 @@ type topic struct {
 	// compactionEnabled marks the topic as compacted in responses to clients. It has no other
 	// effect on the stored records: a test must call Cluster.Compact to remove any.
 	compactionEnabled bool
+	restoreState      multiraftv1.RestoreState
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
@@ -302,7 +303,10 @@ func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false, nil)
+	_, refused := c.topics[name].partitions[partition].validateAndAppend(&multiraftv1.AppendItem{
+		Partition: uint32(partition),
+		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
+	})
 	if refused != nil {
 		return fmt.Errorf("clienttest: %s", refused.GetMessage())
 	}

@@ -109,8 +109,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
-		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item),
-			item.GetKeepOffsets(), item.ExpectedOffset)
+		receipt, refused = p.validateAndAppend(item)
 	}
 
 	switch fault {
@@ -250,6 +249,7 @@ func (s *logService) Describe(
 		Compacting:      t.compactionEnabled,
 
 		TakesExpectedOffset: true,
+		RestoreState:        t.restoreState,
 	}
 
 	for i, p := range t.partitions {

@@ -1,6 +1,7 @@
 package clienttest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -56,12 +57,13 @@ func newPartition(leader uint64, clockUnixSeconds *int64) *partition {
 }
 
 // validateAndAppend validates and deduplicates a batch as multiraftd does, and then stores the
-// batch. A compressed batch stays compressed. If keepOffsets is true, the batch keeps the offsets
-// that the producer chose instead of getting the next free ones. expectedOffset is nil unless the
-// append is conditional.
-func (p *partition) validateAndAppend(
-	partitionID uint32, batch []byte, keepOffsets bool, expectedOffset *int64,
-) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
+// batch. A compressed batch stays compressed.
+func (p *partition) validateAndAppend(item *multiraftv1.AppendItem) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
+	if item.GetSkipTo() != 0 {
+		return p.skip(item)
+	}
+
+	batch, keepOffsets := batchFromAppendItem(item), item.GetKeepOffsets()
 	info, err := validateBatch(batch, keepOffsets)
 	if err != nil {
 		return nil, newAppendError(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
@@ -71,7 +73,7 @@ func (p *partition) validateAndAppend(
 	}
 
 	receipt := &multiraftv1.Receipt{
-		Partition:       partitionID,
+		Partition:       item.GetPartition(),
 		Count:           uint32(info.Count),
 		Term:            1,
 		Index:           uint64(len(p.batches) + 2),
@@ -79,7 +81,7 @@ func (p *partition) validateAndAppend(
 	}
 
 	if info.ProducerID >= 0 {
-		offset, duplicate, refused := p.checkSequence(info)
+		offset, duplicate, refused := p.checkSequence(info, item.GetAppendTimeMs() != 0)
 		if refused != nil {
 			return nil, refused
 		}
@@ -91,12 +93,8 @@ func (p *partition) validateAndAppend(
 		}
 	}
 
-	if expectedOffset != nil && *expectedOffset != p.nextOffset {
-		e := newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE", fmt.Sprintf(
-			"the append expects the partition to end at offset %d, but the partition ends at offset %d",
-			*expectedOffset, p.nextOffset), 0)
-		e.Metadata = map[string]string{"high_watermark": fmt.Sprint(p.nextOffset)}
-		return nil, e
+	if refused := p.checkExpectedOffset(item.ExpectedOffset); refused != nil {
+		return nil, refused
 	}
 	if info.BaseOffset < p.nextOffset {
 		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE",
@@ -104,8 +102,38 @@ func (p *partition) validateAndAppend(
 	}
 
 	receipt.FirstOffset = info.BaseOffset
-	p.storeBatch(batch, info)
+	p.storeBatch(batch, info, item.GetAppendTimeMs()/1000)
 	return receipt, nil
+}
+
+// checkExpectedOffset checks the condition of an append. expected is nil if there is none.
+func (p *partition) checkExpectedOffset(expected *int64) *multiraftv1.AppendError {
+	if expected == nil || *expected == p.nextOffset {
+		return nil
+	}
+
+	e := newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE", fmt.Sprintf(
+		"the append expects the partition to end at offset %d, but the partition ends at offset %d",
+		*expected, p.nextOffset), 0)
+	e.Metadata = map[string]string{"high_watermark": fmt.Sprint(p.nextOffset)}
+	return e
+}
+
+// skip leaves a gap at the end of the partition.
+func (p *partition) skip(item *multiraftv1.AppendItem) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
+	if refused := p.checkExpectedOffset(item.ExpectedOffset); refused != nil {
+		return nil, refused
+	}
+
+	p.advanceEnd(item.GetSkipTo())
+	return &multiraftv1.Receipt{Partition: item.GetPartition(), FirstOffset: p.nextOffset - 1, Count: 1}, nil
+}
+
+// advanceEnd sets the high watermark, and wakes the readers.
+func (p *partition) advanceEnd(offset int64) {
+	p.nextOffset = offset
+	close(p.batchAdded)
+	p.batchAdded = make(chan struct{})
 }
 
 func validateBatch(b []byte, allowGaps bool) (recordbatch.Info, error) {
@@ -134,9 +162,10 @@ func isCompressed(b []byte) bool {
 	return err == nil && info.Compression != 0
 }
 
-func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
+// storeBatch stores b with the append time copiedUnixSeconds, or with the current time if that is 0.
+func (p *partition) storeBatch(b []byte, info recordbatch.Info, copiedUnixSeconds int64) {
 	b = slices.Clone(b)
-	recordbatch.SetBase(b, info.BaseOffset, max(leaderEpoch, int32(*p.clockUnixSeconds)))
+	recordbatch.SetBase(b, info.BaseOffset, max(leaderEpoch, int32(cmp.Or(copiedUnixSeconds, *p.clockUnixSeconds))))
 	p.batches = append(p.batches, b)
 	if s := p.producers[info.ProducerID]; s != nil {
 		s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
@@ -144,13 +173,11 @@ func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
 		s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
 	}
 
-	p.nextOffset = info.EndOffset()
-	close(p.batchAdded)
-	p.batchAdded = make(chan struct{})
+	p.advanceEnd(info.EndOffset())
 }
 
 func (p *partition) checkSequence(
-	info recordbatch.Info,
+	info recordbatch.Info, hasAppendTime bool,
 ) (offset int64, duplicate bool, rejection *multiraftv1.AppendError) {
 	s, known := p.producers[info.ProducerID]
 	switch {
@@ -171,6 +198,9 @@ func (p *partition) checkSequence(
 		}
 	}
 
+	if hasAppendTime && info.BaseSequence < s.nextSequence {
+		return info.BaseOffset, true, nil
+	}
 	if info.BaseSequence != s.nextSequence {
 		return 0, false, newAppendError(codes.FailedPrecondition, "SEQUENCE_GAP",
 			fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)

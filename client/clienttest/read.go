@@ -230,7 +230,10 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	}
 
 	if len(resp.Batches) == 0 {
-		return nil, r.partition.batchAdded, nil
+		if r.nextOffset >= r.partition.nextOffset {
+			return nil, r.partition.batchAdded, nil
+		}
+		r.nextOffset = r.partition.nextOffset // the partition ends with a gap
 	}
 
 	resp.NextOffset = r.nextOffset
