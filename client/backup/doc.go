@@ -4,8 +4,8 @@
 //   - [Backup] copies users, ACLs, committed offsets and records to a directory or another [Place],
 //     and then writes the manifest.
 //   - [Verify] checks every file of a backup against the manifest. It needs no cluster.
-//   - [Restore] verifies a backup, creates its topics and appends their records. It then restores
-//     the committed offsets, and finally the users and ACLs.
+//   - [Restore] verifies a backup, and fails with [ErrRefused] if the cluster cannot take something
+//     that belongs to the records. Otherwise it restores the topics with all of that.
 //   - [RestoreFromRemote] restores tiered topics from the bucket of their tiered storage instead.
 //   - [Open] reads the description of a backup, one restore point at a time.
 //
@@ -122,10 +122,8 @@
 // record that a consumer group had consumed. The manifest stores the offsets with their partition,
 // limited to the offset range that was copied.
 //
-// Restore commits the offsets after all records have been restored. It changes a consumer group
-// only if that consumer group has no members and every offset that it has committed in the target
-// cluster matches the backup. A restore can therefore be repeated, or done one topic at a time,
-// without overwriting the progress of a consumer group that is in use.
+// Restore commits the offsets after all records have been restored, and only in the restored topics.
+// It fails if a consumer group has members. Repeating a finished restore keeps the groups' progress.
 //
 // # Queues
 //
@@ -135,10 +133,9 @@
 //
 // # Users and ACLs
 //
-// Users and ACLs are restored last, so that restored users cannot connect before the records are in
-// place. By default they are restored only into a cluster that has no ACLs and at most one user, so
-// that a restore does not bring back a revoked ACL. A backup contains salted SCRAM keys, never
-// passwords.
+// The deny ACLs of the topics are restored first, and allow ACLs last. By default, users and allow
+// ACLs are restored only into a cluster that has neither, so that a restore does not bring back a
+// revoked permission. A backup contains salted SCRAM keys, never passwords.
 //
 // # Untrusted backups
 //
