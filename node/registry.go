@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/formats"
 )
 
@@ -28,6 +29,17 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 // registryHasSubject lets the broker, which is constructed before the registry, call it later.
 func (h *sharedNodeState) registryHasSubject(ctx context.Context, subject string) bool {
 	return h.schemaRegistry.HasSubject(ctx, subject)
+}
+
+func (h *sharedNodeState) registryState(ctx context.Context) (*registry.State, error) {
+	if !h.actorsStarted.Load() { // the broker's loops start before the registry exists
+		return nil, nil
+	}
+	return h.schemaRegistry.Current(ctx)
+}
+
+func (h *sharedNodeState) registryCopySubjects(ctx context.Context, oldName, newName string) error {
+	return h.schemaRegistry.CopySubjects(ctx, oldName, newName)
 }
 
 func (h *sharedNodeState) validateSchemas(

@@ -172,6 +172,8 @@ func (n *Node) startBroker() {
 		RegistryUsage:             func() capacity.Usage { return n.schemaRegistry.Usage() },
 		RegistryOwnsTopic:         func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
 		RegistryHasSubject:        n.registryHasSubject,
+		RegistryState:             n.registryState,
+		RegistryCopySubjects:      n.registryCopySubjects,
 		ValidateSchemas:           n.validateSchemas,
 		RecordBytesMax:            n.cfg.RecordBytesMax,
 		BatchBytesMax:             appendBytesMax,

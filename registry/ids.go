@@ -23,6 +23,8 @@ type Origin struct {
 	Recovery          uint64 `json:"recovery,string"`
 	MirrorStartMillis int64  `json:"mirrorStartMs,omitempty"`
 	UndeletedMillis   int64  `json:"undeletedMs,omitempty"`
+	// RestoredMillis is the time of the latest restore of records without their schemas.
+	RestoredMillis int64 `json:"restoredMs,omitempty"`
 }
 
 // Writer describes the circumstances of a change.
@@ -78,7 +80,7 @@ func (s *State) IsOwned() bool { return s.marker.ClusterID != "" }
 // count.
 func (s *State) lastUsedID(w Writer) int64 {
 	isFirstUse := s.NextOffset == 0 && !w.MayHavePredecessor && w.Origin.Recovery == 0 &&
-		w.Origin.MirrorStartMillis == 0
+		w.Origin.MirrorStartMillis == 0 && w.Origin.RestoredMillis == 0
 	if isFirstUse || s.IsOwned() && s.marker.Origin == w.Origin {
 		return int64(s.highestID)
 	}

@@ -18,6 +18,9 @@ import (
 // Topic is the name of the topic that holds the registry's data.
 const Topic = "_schemas"
 
+// ExternalGroup is the consumer group in which other registries elect their primary.
+const ExternalGroup = "schema-registry"
+
 const (
 	schemaKey        = "SCHEMA"
 	configKey        = "CONFIG"

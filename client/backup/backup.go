@@ -52,6 +52,9 @@ type Options struct {
 	Keep int
 	// NoConsumers omits queues, and the committed offsets of consumer groups.
 	NoConsumers bool
+	// NoSchemas omits the schema registry's topic, _schemas, unless Topics names it. Otherwise every
+	// backup has that topic, if the cluster does.
+	NoSchemas bool
 	// NoUsers omits users, ACLs and quotas.
 	NoUsers bool
 	// Timeout limits each request to the cluster, and the wait for open transactions. The backup
@@ -155,12 +158,13 @@ type backupRun struct {
 	queuesByTopic      map[uint64][]Queue
 	restorePointTopics []Topic // topics of the restore point that this run creates
 
-	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
-	isTopicListStale   bool     // the list of topics is not the metadata leader's
-	recoveryAtStart    uint64   // number of the cluster's latest disaster recovery when the run started
-	knownRecoveries    []uint64 // disaster recoveries that were certainly not undone
-	unstablePartitions map[topicPartition]BlockedPartition
-	history            offsetHistory
+	unselectedTopics       []uint64 // IDs of the cluster's topics that Options.Topics omits
+	isTopicListStale       bool     // the list of topics is not the metadata leader's
+	recoveryAtStart        uint64   // number of the cluster's latest disaster recovery when the run started
+	knownRecoveries        []uint64 // disaster recoveries that were certainly not undone
+	startedWithoutRegistry bool     // the cluster had no topic _schemas when the topics were chosen
+	unstablePartitions     map[topicPartition]BlockedPartition
+	history                offsetHistory
 }
 
 func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool, error) {
@@ -351,6 +355,9 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	}
 
 	chosen, err := b.selectTopics(topics)
+	if err == nil {
+		chosen, err = b.chooseSchemasTopic(ctx, topics, chosen)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

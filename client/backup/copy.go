@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -49,8 +48,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 	}
 
 	b.progress.startPhase("copying", 0, len(todo))
-	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
-		c := &todo[i]
+	err := b.copySchemasLast(ctx, todo, func(ctx context.Context, c *partitionCopyJob) error {
 		err := c.copyNewRecords(ctx)
 		// Skip a topic that was deleted during the backup, unless the caller requested it by name.
 		if errors.Is(err, client.UnknownTopic) && len(b.options.Topics) == 0 {

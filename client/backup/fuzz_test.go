@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/client/schemacopy"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit/decodetest"
 )
@@ -274,7 +275,7 @@ func FuzzSegment(f *testing.F) {
 					continue
 				}
 
-				if _, err := measureBatch(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
+				if _, err := measureBatch(b, new(schemacopy.Scanner)); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
 					t.Errorf("measureBatch() = %v, want nil or ErrMalformed", err)
 				}
 			}

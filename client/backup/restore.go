@@ -55,6 +55,9 @@ type RestoreOptions struct {
 	NoProtection bool
 	// NoDefaults makes the restore skip the cluster-wide defaults. They are also skipped if Topics is set.
 	NoDefaults bool
+	// NoSchemas restores the records without their schemas, and skips the topic _schemas unless Topics
+	// names it. It also accepts a target whose registry has other schemas under the records' IDs.
+	NoSchemas bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
@@ -183,6 +186,8 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	topics = r.withoutImpliedSchemasTopic(topics)
 	if err := r.validateNewTopicName(topics); err != nil {
 		return nil, err
 	}
@@ -221,7 +226,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.setTieringDefaults(ctx, plan); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissingRecords(ctx, restored, plan.verified.largestBatchByTopic); err != nil {
+	if err := r.appendSchemasAndRecords(ctx, restored, plan); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, plan, restored); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/schemacopy"
 	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -20,6 +21,7 @@ type restorePlan struct {
 	targetTopics map[string]*multiraftv1.TopicSummary // the cluster's topics by name
 	targetQueues map[string]*multiraftv1.Queue        // the cluster's queues by name, if the backup has any
 
+	schemas  schemacopy.Copy
 	access   accessPlan
 	defaults map[string]string // the cluster-wide defaults to set
 }
@@ -33,6 +35,7 @@ func (r *restoreRun) plan(
 	// A check returns its *copyplan.Obstacle values, joined, or the error that kept it from deciding.
 	checks := []func(context.Context, *restorePlan) error{
 		r.listTargetTopics,
+		r.planSchemas,
 		r.checkTopicsCanBeCreated,
 		r.planAccess,
 		r.planDefaults,
@@ -123,7 +126,8 @@ func (p *restorePlan) wasFinishedBefore(topic *Restored) bool {
 // prepareCluster makes the changes that must precede the records. They need permissions beyond those on the topics,
 // so a missing one stops the restore before it creates a topic.
 func (r *restoreRun) prepareCluster(ctx context.Context, p *restorePlan) error {
-	for _, step := range []func(context.Context, *restorePlan) error{r.protectTopics, r.setDefaults, r.createQueues} {
+	steps := []func(context.Context, *restorePlan) error{r.protectTopics, r.setDefaults, r.mergeSchemas, r.createQueues}
+	for _, step := range steps {
 		if err := step(ctx, p); err != nil {
 			return fmt.Errorf("restore: no topic was created: %w", err)
 		}

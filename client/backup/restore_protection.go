@@ -22,7 +22,7 @@ const (
 // accessPlan describes the users and ACLs of the target cluster, and what the restore adds to them.
 type accessPlan struct {
 	// target is nil if the restore does not need it, or if the user may not list the ACLs.
-	target      *Access
+	target *Access
 
 	restoresUsers          bool
 	requiresAuthentication bool

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/schemacopy"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -157,7 +158,7 @@ func TestMeasureBatchDecompresses(t *testing.T) {
 	if err != nil || len(b) > 1000 {
 		t.Fatalf("Compress(batch of 100000 zero bytes) = %d bytes, %v, want at most 1000", len(b), err)
 	}
-	if n, err := measureBatch(b); n <= 100_000 || err != nil {
+	if n, err := measureBatch(b, new(schemacopy.Scanner)); n <= 100_000 || err != nil {
 		t.Errorf("measureBatch(compressed batch) = %+v, %v, want more than 100000 bytes", n, err)
 	}
 }

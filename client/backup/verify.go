@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/client/schemacopy"
 	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -98,6 +99,7 @@ type verifyResult struct {
 	problems                 []error
 	largestBatchByTopic      map[uint64]int
 	recordSummaryByPartition map[*Partition]partitionRecordSummary
+	schemasByTopic           map[uint64]*schemacopy.Scanner
 }
 
 // partitionRecordSummary summarizes the records that verification found in one partition's segment
@@ -113,11 +115,13 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 	s := verifyResult{
 		largestBatchByTopic:      map[uint64]int{},
 		recordSummaryByPartition: map[*Partition]partitionRecordSummary{},
+		schemasByTopic:           map[uint64]*schemacopy.Scanner{},
 	}
 	var todo []*partitionReader
 	var total int64
 
 	for _, t := range topics {
+		s.schemasByTopic[t.ID] = new(schemacopy.Scanner)
 		for i := range t.Partitions {
 			for _, p := range t.Partitions[i].allCopies() {
 				todo = append(todo, a.newPartitionReader(t, p))
@@ -130,12 +134,14 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 	var mu sync.Mutex
 	err := async.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		src := todo[i]
-		found, problems, err := a.verifyPartition(ctx, src)
+		var schemas schemacopy.Scanner
+		found, problems, err := a.verifyPartition(ctx, src, &schemas)
 		mu.Lock()
 		defer mu.Unlock()
 
 		s.largestBatchByTopic[src.topic.ID] = max(s.largestBatchByTopic[src.topic.ID], found.largestBatch)
 		s.recordSummaryByPartition[src.partition] = found
+		s.schemasByTopic[src.topic.ID].Join(&schemas)
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
 		return err
@@ -146,7 +152,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 // verifyPartition reads and checks one partition. After a corrupt segment it continues with the
 // next one.
 func (a *openedBackup) verifyPartition(
-	ctx context.Context, src *partitionReader,
+	ctx context.Context, src *partitionReader, schemas *schemacopy.Scanner,
 ) (found partitionRecordSummary, problems []error, err error) {
 	for {
 		if ctx.Err() != nil {
@@ -168,7 +174,7 @@ func (a *openedBackup) verifyPartition(
 			return found, problems, errors.Join(err, src.close())
 		}
 
-		size, err := measureBatch(b)
+		size, err := measureBatch(b, schemas)
 		if err != nil {
 			problems = append(problems,
 				corruptBackupError(src.latestSegment().File, "invalid batch at offset %d: %v", info.BaseOffset, err))
@@ -181,8 +187,8 @@ func (a *openedBackup) verifyPartition(
 }
 
 // measureBatch returns the size of a batch before or after decompression, whichever is larger. It
-// fails if the batch is malformed.
-func measureBatch(b []byte) (int, error) {
+// fails if the batch is malformed. It also passes the records to schemas.
+func measureBatch(b []byte, schemas *schemacopy.Scanner) (int, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	plain := b
 	if err == nil && info.Compression != 0 {
@@ -197,5 +203,8 @@ func measureBatch(b []byte) (int, error) {
 		return 0, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
 	}
 
+	for i := range records {
+		schemas.Add(records[i].Key, records[i].Value, records[i].Headers)
+	}
 	return max(len(b), len(plain)), err
 }

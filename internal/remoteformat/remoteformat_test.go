@@ -61,6 +61,10 @@ func FuzzDecodeFiles(f *testing.F) {
 			t.Error("DecodeCatalog() returned neither a catalog nor an error")
 		}
 
+		if records, err := DecodeSchemas(data); err != nil && records != nil {
+			t.Error("DecodeSchemas() returned both records and an error")
+		}
+
 		name, ok := ParseIndexName(text)
 		if x, err := DecodeIndex(name, data); ok && err == nil && (len(x.Objects) == 0) != (name.Start == name.End) {
 			t.Errorf("DecodeIndex(%s) has %d objects", text, len(x.Objects))

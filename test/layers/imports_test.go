@@ -7,7 +7,7 @@ import (
 
 // layers lists the top-level folders with Go code. Each may import only those after it.
 var layers = splitWords(
-	"test examples cmd node mirror router registry client actors transport raftcore internal proto")
+	"test examples cmd node mirror router client registry actors transport raftcore internal proto")
 
 // Tests may also import the fixtures, and these packages' tests may start nodes.
 const (

@@ -179,7 +179,7 @@ func (r *request) listIDsOfGUID() (any, error) {
 }
 
 func (r *request) getClusterID() (any, error) {
-	clusters := map[string]string{"kafka-cluster": r.topic.ClusterID, "schema-registry-cluster": externalGroup}
+	clusters := map[string]string{"kafka-cluster": r.topic.ClusterID, "schema-registry-cluster": registry.ExternalGroup}
 	return map[string]any{"id": "", "scope": map[string]any{"path": []string{}, "clusters": clusters}}, nil
 }
 

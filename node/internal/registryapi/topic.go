@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// externalGroup is the consumer group in which other registries elect their primary.
-	externalGroup = "schema-registry"
 	// requestIDPrefix starts the idempotency key with which the registry creates its topic. The
 	// metadata keeps that key, which distinguishes the topic from a restored or external one.
 	requestIDPrefix = "registry"
@@ -144,6 +142,7 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 			Recovery:          c.Recovery,
 			MirrorStartMillis: t.GetMirror().GetStartMs(),
 			UndeletedMillis:   t.GetUndeletedMs(),
+			RestoredMillis:    latestRestoreWithoutSchemas(c.Meta()),
 		},
 		RecoveryCount: int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
 		NowMillis:     time.Now().UnixMilli(),
@@ -158,6 +157,16 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 			slices.ContainsFunc(meta.Topics(), func(other *metav1.Topic) bool { return other.GetMirror() != nil })
 	}
 	return w
+}
+
+// latestRestoreWithoutSchemas returns a time in Unix milliseconds, or 0.
+func latestRestoreWithoutSchemas(meta *metadata.State) (millis int64) {
+	for _, t := range meta.Topics() {
+		if t.GetRestore().GetSchemasUnknown() {
+			millis = max(millis, t.GetRestore().GetTimeMs())
+		}
+	}
+	return millis
 }
 
 // currentMirror asks the metadata leader for the topic's mirror, which is nil if there is none.
@@ -208,7 +217,7 @@ func (c *topicClient) hasExternalRegistry(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 
-	req := &multiraftv1.DescribeConsumerGroupRequest{Group: externalGroup}
+	req := &multiraftv1.DescribeConsumerGroupRequest{Group: registry.ExternalGroup}
 	group, err := multiraftv1.NewConsumerServiceClient(c.Conn).DescribeConsumerGroup(c.asNode(ctx), req)
 	if reasonOf(err) == reason.UnknownConsumerGroup {
 		return false, nil

@@ -113,6 +113,10 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 		return nil, err
 	}
 
+	if err := s.copySubjectsToNewName(ctx, table.Meta, id, req.GetNewName()); err != nil {
+		return nil, err
+	}
+
 	// If the nodes do not agree on the time, clusterTimeMillis returns 0, so use the local clock.
 	// Retention is counted again from the undelete time. An undelete time of 0 could therefore make
 	// all records expire immediately.

@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"context"
+
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry"
@@ -41,4 +44,29 @@ func (s *TopicAdmin) checkRegistryPartitions(t *metav1.Topic, partitions uint32)
 			"topic %s belongs to the schema registry, which needs exactly one partition", t.GetName())
 	}
 	return nil
+}
+
+// copySubjectsToNewName precedes the undeletion of a topic. Subjects follow the topic's name, and determine
+// which records it accepts. A topic that does not validate is undeleted even if the registry fails, because
+// its records keep their schema IDs.
+func (s *TopicAdmin) copySubjectsToNewName(ctx context.Context, meta *metadata.State, id uint64, name string) error {
+	copySubjects := s.deps.Config.RegistryCopySubjects
+	deleted, isDeleted := meta.DeletedTopic(id)
+	oldName := deleted.GetTopic().GetName()
+	_, isTaken := meta.TopicByName(name)
+	if copySubjects == nil || !isDeleted || isTaken || name == oldName || metadata.ValidateTopicName(name) != nil {
+		return nil
+	}
+
+	err := copySubjects(ctx, oldName, name)
+	if err == nil {
+		return nil
+	}
+
+	if rules := topicsetting.SchemaRulesOf(deleted.GetTopic().GetConfig().GetSettings()); !rules.IsEnabled() {
+		s.deps.Config.Logger.Warn("cannot copy the subjects of an undeleted topic", "topic", name, "err", err)
+		return nil
+	}
+	return reason.InvalidField("new_name", "topic %s validates schemas, but its subjects cannot be copied to the new "+
+		"name: %v. Fix that, or keep the name: %s", oldName, err, usertext.Command("mrctl topic undelete %s", oldName))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/broker/invalidrecords"
@@ -87,6 +88,10 @@ type Config struct {
 	RegistryUsage      func() capacity.Usage // may be nil
 	RegistryOwnsTopic  func(topicID uint64) bool
 	RegistryHasSubject func(ctx context.Context, subject string) bool // may be nil
+	// RegistryState returns the current schemas, or nil if there is no registry topic. It may be nil.
+	RegistryState func(ctx context.Context) (*registry.State, error)
+	// RegistryCopySubjects gives a topic's new name the subjects of its old name. It may be nil.
+	RegistryCopySubjects func(ctx context.Context, oldName, newName string) error
 	// ValidateSchemas returns the invalid records of an uncompressed batch, or an error if it cannot tell
 	// within waitMax. It calls beforeWait before it blocks. It is nil without a registry.
 	ValidateSchemas func(ctx context.Context, topic string, rules topicsetting.SchemaRules, batch []byte,

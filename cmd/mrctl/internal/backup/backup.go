@@ -72,6 +72,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		"add new records to the existing backup at the destination, if there is one")
 	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false,
 		"do not back up queues or the committed offsets of consumer groups")
+	f.BoolVar(&b.clientBackupOptions.NoSchemas, "no-schemas", false, "do not back up the schema registry")
 	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
 	b.s3.bind(cmd.PersistentFlags())
 	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTrialRestoreCommand(o, &b.s3))

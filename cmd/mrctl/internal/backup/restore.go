@@ -151,6 +151,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 		"do not restore Kafka topic settings; use this if the cluster rejects them")
 	f.BoolVar(&r.NoCompaction, "no-compaction", false,
 		"leave compaction off for the topics that were compacted when they were backed up")
+	f.BoolVar(&r.NoSchemas, "no-schemas", false,
+		"do not restore the schemas of the records, which may then be decoded with other schemas")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false,
 		"do not restore queues or the committed offsets of consumer groups")
 	f.BoolVar(&r.NoQueues, "no-queues", false, "do not restore queues")

@@ -1,0 +1,233 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+var firstOrder = client.Record{Value: framed(1, "")}
+
+// createOrders creates the validating topic orders, with one record of schema 1. Schema 2 is unrelated.
+func (f *registryFixture) createOrders() {
+	f.t.Helper()
+	f.through(1).register("orders-value", namedSchema("Order"))
+	f.through(1).register("other-value", namedSchema("Other"))
+	f.createValidated("orders")
+	f.wantAppend("orders", firstOrder, "")
+}
+
+func (f *registryFixture) backUp(o backup.Options) (dir string) {
+	f.t.Helper()
+	o.Dir = filepath.Join(f.t.TempDir(), "backup")
+	_, err := backup.Backup(f.t.Context(), f.admin, o)
+	must(f.t, err)
+	return o.Dir
+}
+
+func (f *registryFixture) restore(o backup.RestoreOptions) {
+	f.t.Helper()
+	_, err := backup.Restore(f.t.Context(), f.admin, o)
+	must(f.t, err)
+}
+
+// wantRefusal also checks that the restore creates no topic.
+func (f *registryFixture) wantRefusal(o backup.RestoreOptions, problem string) {
+	f.t.Helper()
+	before := len(f.Nodes[1].core.Table().Meta.Topics())
+	_, err := backup.Restore(f.t.Context(), f.admin, o)
+	text := fmt.Sprint(err)
+	if !errors.Is(err, backup.ErrRefused) || !strings.Contains(text, problem) || !strings.Contains(text, "--no-schemas") {
+		f.t.Errorf("Restore(%+v) = %v, want a refusal with %q that names --no-schemas", o, err, problem)
+	}
+	if after := len(f.Nodes[1].core.Table().Meta.Topics()); after != before {
+		f.t.Errorf("the refused restore has created %d topics", after-before)
+	}
+}
+
+func TestRestoreOfTopicBringsSchemas(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		f.through(1).run(`PUT /config/orders-value {"compatibility":"FULL"} => 200`)
+		dir := f.backUp(backup.Options{Topics: []string{"orders"}})
+
+		for _, target := range []*registryFixture{startRegistry(t, 1), f} {
+			for range 2 {
+				target.restore(backup.RestoreOptions{Dir: dir, As: "copy"})
+			}
+
+			target.through(1).run(`GET /schemas/ids/1 => 200 Order`, `GET /config/copy-value => 200 FULL`)
+			target.wantAppend("copy", firstOrder, "")
+			target.wantGuarded()
+			if target != f {
+				target.through(1).run(`GET /schemas/ids/2 => 404`)
+			}
+			target.through(1).registerAbove("new", 2)
+		}
+	})
+}
+
+func TestRestoreMergesSchemasTopic(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		o := backup.RestoreOptions{Dir: f.backUp(backup.Options{})}
+
+		empty, used := startRegistry(t, 1), startRegistry(t, 1)
+		used.through(1).register("same-value", namedSchema("Order"))
+		for _, target := range []*registryFixture{empty, used} {
+			target.restore(o)
+			target.restore(o)
+			target.through(1).registerAbove("new", 2)
+			target.restore(o)
+			target.through(1).run(`GET /subjects/other-value/versions/1 => 200 "id":2`)
+			target.wantAppend("orders", firstOrder, "")
+		}
+	})
+}
+
+func TestRestoreRefusesConflictingSchemas(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		with, without := f.backUp(backup.Options{}), f.backUp(backup.Options{NoSchemas: true})
+
+		target := startRegistry(t, 1)
+		target.through(1).register("logins-value", namedSchema("Login"))
+		target.wantRefusal(backup.RestoreOptions{Dir: with}, "schema ID 1 belongs to")
+		target.wantRefusal(backup.RestoreOptions{Dir: with, Topics: []string{"orders"}}, "schema ID 1 belongs to")
+		target.wantRefusal(backup.RestoreOptions{Dir: without}, "records start with schema ID 1")
+
+		target.restore(backup.RestoreOptions{Dir: with, NoSchemas: true})
+		target.through(1).registerAbove("new", 1000)
+
+		// The original cluster's ID 1 is the right schema.
+		f.restore(backup.RestoreOptions{Dir: without, As: "copy"})
+
+		f.through(1).run(`PUT /mode {"mode":"READONLY"} => 200`)
+		f.wantRefusal(backup.RestoreOptions{Dir: with, Topics: []string{"orders"}, As: "second"}, "READONLY")
+	})
+}
+
+func TestRestoreSkipsUnknownSchemaIDs(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		_, _, err := f.admin.CreateTopic(t.Context(), "events", 1, 1)
+		must(t, err)
+		f.wantAppend("events", client.Record{Value: framed(100_001, "")}, "")
+		o := backup.RestoreOptions{Dir: f.backUp(backup.Options{})}
+
+		empty, used := startRegistry(t, 1), startRegistry(t, 1)
+		used.through(1).registerAbove("own", 0)
+		for _, target := range []*registryFixture{empty, used} {
+			target.restore(o)
+			target.restore(o)
+			target.through(1).registerAbove("new", 100_001)
+		}
+	})
+}
+
+func TestRestoreUntilSkipsLaterSchemaIDs(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		testkit.AdvanceClock(t, 2*time.Second)
+		until := time.Now()
+		testkit.AdvanceClock(t, 2*time.Second)
+		f.through(1).run(
+			`PUT /mode/late {"mode":"IMPORT"} => 200`,
+			`POST /subjects/late/versions {$int,"id":2000000000} => 200`)
+
+		target := startRegistry(t, 1)
+		o := backup.RestoreOptions{Dir: f.backUp(backup.Options{}), Until: until}
+		target.restore(o)
+		target.restore(o)
+		target.through(1).run(`GET /subjects => 200 ["orders-value","other-value"]`)
+		target.through(1).registerAbove("new", 2_000_000_000)
+	})
+}
+
+// backUpWithHook calls hook before the backup starts to read the records of topic orders.
+func (f *registryFixture) backUpWithHook(hook func()) (dir string, err error) {
+	orders, _ := f.Nodes[1].core.Table().Meta.TopicByName("orders")
+	intercept := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+		streamer grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := streamer(ctx, desc, conn, method, options...)
+		return hookedReadStream{stream, orders.GetTopicId(), hook}, err
+	}
+
+	c := openClient(f.t, client.Config{
+		Addrs: clientAddrs(f.testCluster), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)},
+	})
+	dir = filepath.Join(f.t.TempDir(), "backup")
+	_, err = backup.Backup(f.t.Context(), c, backup.Options{Dir: dir})
+	return dir, err
+}
+
+type hookedReadStream struct {
+	grpc.ClientStream
+	topicID uint64
+	hook    func()
+}
+
+func (s hookedReadStream) SendMsg(m any) error {
+	if req, ok := m.(*multiraftv1.ReadRequest); ok && req.GetTopicId() == s.topicID {
+		s.hook()
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+func TestBackupHasSchemaRegisteredDuringRun(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createValidated("orders")
+		produceWith := func(name string) func() {
+			return func() {
+				testkit.AdvanceClock(t, 100*time.Millisecond) // a concurrent copy of the schemas would finish
+				id := f.through(1).register(name, namedSchema(name))
+				f.through(1).run(`PUT /config/orders-value {"compatibility":"NONE"} => 200`)
+				f.through(1).register("orders-value", namedSchema(name))
+				f.wantAppend("orders", client.Record{Value: framed(id, "")}, "")
+			}
+		}
+
+		if _, err := f.backUpWithHook(produceWith("First")); !strings.Contains(fmt.Sprint(err), "backup again") {
+			t.Errorf("Backup() while topic %s is created = %v, want an error", registry.Topic, err)
+		}
+
+		dir, err := f.backUpWithHook(produceWith("Second"))
+		must(t, err)
+
+		target := startRegistry(t, 1)
+		target.restore(backup.RestoreOptions{Dir: dir})
+		target.through(1).run(`GET /schemas/ids/2 => 200 Second`)
+	})
+}
+
+func TestUndeleteCopiesSubjectsToNewName(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		_, err := f.admin.DeleteTopic(t.Context(), "orders")
+		must(t, err)
+
+		undelete := client.Undelete{Name: "orders", As: "renamed"}
+		f.through(1).run(`PUT /mode {"mode":"READONLY"} => 200`)
+		if _, err := f.admin.UndeleteTopic(t.Context(), undelete); !strings.Contains(fmt.Sprint(err), "READONLY") {
+			t.Errorf("UndeleteTopic() with a read-only registry = %v, want a refusal", err)
+		}
+
+		f.through(1).run(`PUT /mode {"mode":"READWRITE"} => 200`)
+		_, err = f.admin.UndeleteTopic(t.Context(), undelete)
+		must(t, err)
+		f.wantAppend("renamed", firstOrder, "")
+		f.wantAppend("renamed", client.Record{Value: framed(2, "")}, "requires a value of subject renamed-value")
+	})
+}
