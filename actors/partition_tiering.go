@@ -54,18 +54,20 @@ type offloader struct {
 	// uncommitted is in offset order. It outlasts a term, because records could otherwise never leave
 	// the disks while the terms are shorter than the wait for verification.
 	uncommitted []uploadedObject
+	// uploadedEnd is the highest end offset of the objects that this replica has uploaded.
+	uploadedEnd raftcore.Offset
 	offloaderTerm
 }
 
 // offloaderTerm is the state that ends with the leader's term.
 type offloaderTerm struct {
-	backlogBytes      int64
-	lag               uploadLag
-	isUploadingEarly  bool
-	indexed           tiering.IndexProgress
-	indexedOwnerToken uint64 // when the index files were last listed
+	backlogBytes     int64
+	lag              uploadLag
+	isUploadingEarly bool
+	indexed          tiering.IndexProgress
+	indexedRevision  uint64 // of the claim, when the index files were last listed
 	// After a step that has failed or found no work, the next one of its kind waits for the periodic check. So
-	// does each update of the index, which then covers several objects of a busy partition.
+	// does an update of the index, unless an object has been uploaded or committed since the last one.
 	uploadsWait, verificationsWait, indexWaits bool
 	// verified is the uncommitted object that has just been read back.
 	verified *partition.Offload
@@ -172,6 +174,7 @@ func (o *offloader) advanceOldestObject() {
 		o.verified = nil
 		o.proposeCommand(oldest.offload.Command(), func() {
 			o.verifyProblem = ""
+			o.updateIndexSoon()
 			storage.Counters.OffloadedObjects.Add(1)
 		})
 		return
@@ -198,27 +201,36 @@ func (o *offloader) updateIndex(state *partition.Summary) {
 		return
 	}
 
-	// Files can be lost, or come from a clone. The token changes regularly, and with each claim of the bucket.
-	if token := o.cfg.RemoteStorage.Metadata().RemoteStorage().GetOwnerToken(); token != o.indexedOwnerToken {
-		o.indexedOwnerToken, o.indexed.IsKnown = token, false
+	// Files can be lost, or come from a clone. The revision changes regularly, and with each conflict and claim.
+	if revision := o.cfg.RemoteStorage.Metadata().RemoteStorage().GetRevision(); revision != o.indexedRevision {
+		o.indexedRevision, o.indexed.IsKnown = revision, false
 	}
-	if !o.indexed.IsBehind(state) {
+	if !o.indexed.IsBehind(state, o.uploadedEnd) {
 		return
 	}
 
 	storage, replica, prefix := o.cfg.RemoteStorage, o.tieringReplica(diskbudget.Normal), o.cfg.Tiering.Prefix
-	progress := o.indexed
+	progress, uploadedEnd := o.indexed, o.uploadedEnd
 	o.indexWaits = true
 	o.startStep(storage.RunVerification, &o.isIndexing, func() (err error) {
-		progress, err = storage.UpdateIndex(replica, prefix, progress)
+		progress, err = storage.UpdateIndex(replica, prefix, progress, uploadedEnd)
 		return err
 	}, func(err error) {
 		o.recordStepResult(&o.indexProblem, err)
+		if progress.IsOwn && !o.indexed.IsOwn {
+			o.uploadsWait = false
+		}
+
 		o.indexed = progress
-		if len(progress.Foreign) > 0 {
+		if progress.IsForeign {
 			o.indexWaits, o.ticksUntilCheck = true, o.cfg.RetentionTicks // a deposed leader steps down in that time
 		}
 	})
+}
+
+// updateIndexSoon lets the next update start before the periodic check, unless the last one has failed.
+func (o *offloader) updateIndexSoon() {
+	o.indexWaits = o.indexWaits && (o.indexProblem != "" || o.indexed.IsForeign)
 }
 
 func (o *offloader) tieringReplica(p diskbudget.Priority) tiering.Replica {

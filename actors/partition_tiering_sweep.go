@@ -12,7 +12,7 @@ import (
 func (o *offloader) advanceSweep(state *partition.Summary) {
 	now := o.timeFromVoterClocks()
 	mark := state.Remote.Mark
-	if !now.Agreed || o.isListing || o.commandInFlight {
+	if !now.Agreed || !o.indexed.IsOwn || o.isListing || o.commandInFlight {
 		return
 	}
 

@@ -49,6 +49,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 		"an old mark":             {"1/0/", now - sweepAfter, 1, nil},
 		"a fresh mark":            {"1/0/", now - sweepAfter + 1, 0, nil},
 		"metadata not yet loaded": {"", now - sweepAfter, 0, nil},
+		"unchecked index files":   {"2/0/", now - sweepAfter, 0, nil},
 		"a mark from the future": {
 			"1/0/", 2 * now, 0, []partition.Command{partition.SweepMark{RemoteEnd: 9, Millis: now}.Command()},
 		},
@@ -63,7 +64,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 
 		machine := offloadedMachine{mark: partition.SweepMark{RemoteEnd: 9, Millis: c.markMillis}}
 		o := offloader{partitionHost: &partitionHost{kindDeps: &kindDeps{h, cfg}, machine: machine}}
-		o.indexed = tiering.IndexProgress{IsKnown: true, End: 9}
+		o.indexed = tiering.IndexProgress{IsKnown: true, IsOwn: c.prefix != "2/0/", End: 9}
 		o.takeNextStep()
 		if h.jobs != c.jobs || !reflect.DeepEqual(h.proposed, c.proposed) {
 			t.Errorf("with %s, the leader starts %d sweeps and proposes %v, want %d and %v",

@@ -47,7 +47,7 @@ func (o *offloader) startUpload() {
 	storage, replica := o.cfg.RemoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
 
 	// A store that loses objects gets one at a time, instead of the whole backlog again and again.
-	if len(o.uncommitted) >= uncommittedObjectsMax || len(o.uncommitted) > 0 && o.verifyProblem != "" {
+	if !o.indexed.IsOwn || len(o.uncommitted) >= uncommittedObjectsMax || len(o.uncommitted) > 0 && o.verifyProblem != "" {
 		o.measureBacklog(replica, policy, now.Millis)
 		return
 	}
@@ -97,6 +97,8 @@ func (o *offloader) finishUpload(result tiering.Uploaded, err error) {
 		// If a verification has meanwhile discarded the earlier objects, dropStaleObjects removes this one.
 		uploaded := uploadedObject{offload: result.Offload, uploadMillis: o.clock.SteadyMillis()}
 		o.uncommitted = append(o.uncommitted, uploaded)
+		o.uploadedEnd = max(o.uploadedEnd, result.Offload.Object.To())
+		o.updateIndexSoon()
 	case err == nil:
 		o.lag.hasCaughtUp = true
 		if o.backlogBytes == 0 {

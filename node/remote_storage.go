@@ -79,8 +79,10 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 	workers := func(count int) func(func()) { return remotestore.NewWorkers(ctx, count, n.backgroundReads.Go) }
 	share := capacity.RemoteObject
 	objectBytes := min(tiering.ObjectBytesMax, share.Of(n.cfg.MemoryBytes))
+	bucket := remotestore.NewBucket(ctx, n.cfg.RemoteStorage, n.self.Cluster)
 	return &tiering.Storage{
-		Bucket:          remotestore.NewBucket(ctx, n.cfg.RemoteStorage, n.self.Cluster),
+		Bucket:          bucket,
+		Files:           bucket,
 		Run:             workers(remoteUploadWorkers),
 		RunVerification: workers(remoteVerificationWorkers),
 		RunSweep:        workers(remoteSweepWorkers),

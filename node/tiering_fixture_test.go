@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -66,6 +67,10 @@ func (s *swappableStore) PutObject(ctx context.Context, name string, data []byte
 
 func (s *swappableStore) ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	return (*s.current.Load()).ReadRange(ctx, name, offset, length)
+}
+
+func (s *swappableStore) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+	return (*s.current.Load()).Get(ctx, name)
 }
 
 func (s *swappableStore) ListPrefix(ctx context.Context, prefix string, each func(string) error) error {

@@ -100,7 +100,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 
 func TestRestoreFromRemoteRebuildsTopic(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
-		c := startTieredCluster(t, 3, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c := startTieredCluster(t, 3, neverSweep)
 		c.produce(8)
 		c.awaitIndexed()
 
@@ -134,27 +134,24 @@ func TestRestoreFromRemoteRebuildsTopic(t *testing.T) {
 		c.awaitIndexed()
 		must(t, c.DeleteRecords(c.ctx, topicID, 0, 25)) // inside a batch
 		testkit.AdvanceClock(t, indexDelay)
-		want := committedRecords(c.jobQueue)
 
 		// These records are uploaded, but not committed.
 		objects := len(c.objects())
 		c.produce(2)
+		want := committedRecords(c.jobQueue)
 		c.await("the leader uploads", func() bool { return len(c.objects()) > objects })
 
 		oldPrefix := filepath.Dir(filepath.Dir(filepath.Dir(c.objects()[0])))
 		q := c.loseAllDisks()
 		before := readTree(t, oldPrefix)
-		restored, notes, err := c.restoreInto(q.ctx, q, false)
+		restored, _, err := c.restoreInto(q.ctx, q, false)
 		must(t, err)
 
 		got, p := committedRecords(q), restored[0].Topic.Partitions[0]
-		if len(restored) != 1 || !maps.Equal(got, want) || len(want) != 3*45-25 || p.Start != 25 ||
+		if len(restored) != 1 || !maps.Equal(got, want) || len(want) != 3*45+20-25 || p.Start != 25 ||
 			p.End != slices.Max(slices.Collect(maps.Keys(want)))+1 {
 			t.Fatalf("restored %d topics, with %d records in [%d, %d), want one with the original %d from offset 25",
 				len(restored), len(got), p.Start, p.End, len(want))
-		}
-		if !strings.Contains(notes, "whether the cluster had verified and committed") {
-			t.Errorf("the notes are %q, want one about the last object", notes)
 		}
 
 		described, err := q.Describe(q.ctx, "jobs", false)
@@ -178,7 +175,7 @@ func TestRestoreFromRemoteRebuildsTopic(t *testing.T) {
 
 func TestRestoreFromRemoteNamesDamage(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
-		c := startTieredCluster(t, 1, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c := startTieredCluster(t, 1, neverSweep)
 		for range 3 {
 			c.produce(4)
 			c.awaitIndexed()
@@ -206,7 +203,7 @@ func TestRestoreFromRemoteNamesDamage(t *testing.T) {
 			{object, filepath.Base(object), remove},
 			{object, filepath.Base(object), func(path string, _ []byte) error { return os.Truncate(path, 100) }},
 			{index, filepath.Base(index), flip},
-			{index, "the index file for offsets 40 to", remove},
+			{index, "no intact index file lists the object", remove},
 		} {
 			intact, err := os.ReadFile(tc.path)
 			must(t, errors.Join(err, tc.damage(tc.path, intact)))
@@ -233,7 +230,7 @@ func TestRestoreFromRemoteNamesDamage(t *testing.T) {
 // Release 0.5.0 writes neither index files nor a catalog.
 func TestOldObjectsBecomeRestorable(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
-		c, store := startSlowlyTiered(t, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c, store := startSlowlyTiered(t, neverSweep)
 		c.produce(600)
 		c.awaitIndexed()
 		want, puts := committedRecords(c.jobQueue), store.puts.Load()
@@ -317,25 +314,10 @@ func TestSweepDeletesOldIndexFiles(t *testing.T) {
 	})
 }
 
-// A clone leaves index files for the same offsets as the original.
+// A clone leaves index files for the same offsets as the original, which only a claim replaces.
 func TestRestoreFromRemoteIgnoresClone(t *testing.T) {
-	t.Run("after a restart", func(t *testing.T) {
-		testRestoreIgnoresClone(t, func(c *tieredCluster) {
-			c.cluster.Stop(1)
-			c.cluster.Start(1)
-		})
-	})
-	t.Run("after a claim", func(t *testing.T) {
-		testRestoreIgnoresClone(t, func(c *tieredCluster) {
-			_, err := c.ClaimRemoteStorage(c.ctx, false)
-			must(c, err)
-		})
-	})
-}
-
-func testRestoreIgnoresClone(t *testing.T, takeOver func(*tieredCluster)) {
 	runQueueIntegration(t, func(t *testing.T) {
-		c := startTieredCluster(t, 1, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c := startTieredCluster(t, 1, neverSweep)
 		for range 3 {
 			c.produce(2)
 			c.awaitIndexed()
@@ -351,11 +333,15 @@ func testRestoreIgnoresClone(t *testing.T, takeOver func(*tieredCluster)) {
 		} {
 			must(t, os.WriteFile(filepath.Join(dir, n.String()), []byte("{}"), 0o600))
 		}
-		takeOver(c)
+		c.cluster.Stop(1)
+		c.cluster.Start(1)
+		c.awaitHealthReport("another cluster with the same ID")
+		_, err := c.ClaimRemoteStorage(c.ctx, false)
+		must(t, err)
 		testkit.AdvanceClock(t, 2*indexDelay)
 
 		q := c.loseAllDisks()
-		_, _, err := c.restoreInto(q.ctx, q, false)
+		_, _, err = c.restoreInto(q.ctx, q, false)
 		must(t, err)
 		if got := committedRecords(q); !maps.Equal(got, want) || len(want) != 60 {
 			t.Errorf("restored %d records, want the original %d", len(got), len(want))

@@ -19,7 +19,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -243,17 +242,7 @@ func TestCloneDeletesNoObjects(t *testing.T) {
 		c.awaitAllRemote()
 
 		c.cluster.Stop(1)
-		cfg := testConfig(t)
-		view, err := c.cluster.Configs[1].KV.View()
-		must(t, err)
-		var keys store.Batch
-		must(t, view.Scan(nil, []byte{0xff}, false, func(key, value []byte) bool {
-			keys.Set(key, value)
-			return true
-		}))
-		must(t, errors.Join(view.Close(), cfg.KV.Commit(&keys, true)))
-		withRemoteStore(c.store)(&cfg)
-		clone := testkit.NewCluster(t, map[raftcore.NodeID]Config{1: cfg}, Start)
+		clone := c.copyOfStoppedNode()
 		c.cluster.Start(1)
 		clone.Start(1)
 
@@ -269,7 +258,7 @@ func TestCloneDeletesNoObjects(t *testing.T) {
 		clone.Stop(1)
 		c.purgeTopic("jobs")
 		c.awaitHealthReport("mrctl remote claim")
-		_, err = c.ClaimRemoteStorage(c.ctx, false)
+		_, err := c.ClaimRemoteStorage(c.ctx, false)
 		must(t, err)
 		c.await("the original deletes again", func() bool { return len(c.objects()) == 0 })
 	})

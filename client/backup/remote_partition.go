@@ -1,127 +1,84 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/remoteformat"
 )
 
-// remotePartition finds the committed and retained objects of one partition, and makes them its segments.
-type remotePartition struct {
-	*remoteSource
-	*Partition
-	topic *Topic
+// concurrentIndexReadsMax hides the latency of an object store, because index files are small.
+const concurrentIndexReadsMax = 32
 
-	// These describe the objects beyond the end, which no valid index lists.
-	unconfirmedEnd           int64
-	hasObjectsBeforeRecovery bool
+// remoteFiles implements remoteformat.Files.
+type remoteFiles struct {
+	ctx    context.Context
+	source *remoteSource
 }
 
-func (p *remotePartition) filePrefix() string {
-	return p.prefix + remoteformat.PartitionPrefix(p.topic.ID, int(p.Partition.Partition))
-}
-
-func (p *remotePartition) load(ctx context.Context) error {
-	var indexes []remoteformat.IndexName
-	var stored []remoteformat.ObjectName
-	err := p.list(ctx, p.filePrefix(), func(name string) {
-		name = strings.TrimPrefix(name, p.filePrefix())
-		if n, ok := remoteformat.ParseIndexName(name); ok && n.Recovery == p.catalog.Recovery {
-			indexes = append(indexes, n)
-		} else if n, ok := remoteformat.ParseObjectName(name); ok {
-			stored = append(stored, n)
-		}
+func (f remoteFiles) List(prefix string, each func(name string) error) error {
+	return f.source.lister.ListPrefix(f.ctx, f.source.prefix+prefix, func(name string) error {
+		f.source.markProgress()
+		return each(strings.TrimPrefix(name, f.source.prefix))
 	})
-	if err != nil {
-		return fmt.Errorf("list %s: %w", p.filePrefix(), err)
-	}
-
-	p.Start = remoteformat.HighestLogStart(indexes)
-	p.End = p.Start
-	slices.SortFunc(indexes, func(a, b remoteformat.IndexName) int { return cmp.Compare(a.Start, b.Start) })
-	for _, name := range indexes {
-		if name.End <= p.End || name.Start == name.End { // expired, or written again by another leader
-			continue
-		}
-		if err := p.skipIfAllowed(p.addObjects(ctx, name)); err != nil {
-			return err
-		}
-	}
-
-	p.findUnlisted(stored)
-	return nil
 }
 
-// addObjects adds the objects of an index file that follow the partition's end.
-func (p *remotePartition) addObjects(ctx context.Context, name remoteformat.IndexName) error {
-	file := p.filePrefix() + name.String()
-	data, err := p.readFile(ctx, file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return corruptBackupError(file, "the file is missing")
-	} else if err != nil {
+func (f remoteFiles) Get(name string) ([]byte, error) {
+	return f.source.readFile(f.ctx, f.source.prefix+name)
+}
+
+// loadPartitions makes the restorable objects of the topics' partitions their segments.
+func (s *remoteSource) loadPartitions(ctx context.Context, topics []*Topic, progress *Progress) error {
+	reader, err := remoteformat.NewReader(remoteFiles{ctx, s}, s.catalog.Recovery)
+	if err != nil {
 		return err
 	}
 
-	index, err := remoteformat.DecodeIndex(name, data)
-	if err != nil {
-		return decodingError(file, err)
+	type job struct {
+		topic     *Topic
+		partition *Partition
+		found     *remoteformat.Partition
+	}
+	var jobs []job
+	for _, t := range topics {
+		for i := range t.Partitions {
+			jobs = append(jobs, job{topic: t, partition: &t.Partitions[i]})
+		}
 	}
 
-	for i := range index.Objects {
-		o := &index.Objects[i]
-		n, _ := remoteformat.ParseObjectName(o.Name) // DecodeIndex has checked it
-		switch {
-		case n.End <= p.End:
-			continue
-		case n.Start < p.End && len(p.Segments) > 0:
-			return corruptBackupError(file, "the object %s overlaps an earlier one, so a clone of the cluster "+
-				"has used the bucket", o.Name)
-		case n.Start > p.End:
-			if err := p.skipIfAllowed(corruptBackupError(p.filePrefix()+remoteformat.IndexDirectory,
-				"the index file for offsets %d to %d of %s is missing", p.End, n.Start-1, p)); err != nil {
-				return err
-			}
+	progress.startPhase("listing", 0, len(jobs))
+	err = async.Try(ctx, concurrentIndexReadsMax, len(jobs), func(_ context.Context, i int) (err error) {
+		defer progress.markPartitionDone()
+		jobs[i].found, err = reader.ReadPartition(jobs[i].topic.ID, int(jobs[i].partition.Partition))
+		return err
+	})
+
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		err = s.fillPartition(jobs[i].topic, jobs[i].partition, jobs[i].found)
+	}
+	return err
+}
+
+func (s *remoteSource) fillPartition(t *Topic, p *Partition, found *remoteformat.Partition) error {
+	name := fmt.Sprintf("%s/%d", t.Name, p.Partition)
+	for _, d := range found.Damage {
+		err := corruptBackupError(s.prefix+d.File, "%s (offsets %d to %d of %s)", d.Problem, d.Start, d.End-1, name)
+		if !s.options.SkipDamaged {
+			return err
 		}
+		s.note("restoring only what is intact: " + err.Error())
+	}
+	for _, note := range found.Notes {
+		s.note(name + ": " + note)
+	}
 
-		segment := Segment{File: p.filePrefix() + o.Name, Start: n.Start, End: n.End, Bytes: o.Bytes()}
-		p.Segments, p.End = append(p.Segments, segment), n.End
-
-		p.mu.Lock()
-		p.objectByFile[segment.File] = remoteObject{o.Sections, p}
-		p.mu.Unlock()
+	p.Start, p.End = found.Start, found.End
+	for _, e := range found.Extents {
+		size := (&remoteformat.Object{Sections: e.Sections}).Bytes()
+		p.Segments = append(p.Segments, Segment{File: s.prefix + e.File, Start: e.From, End: e.End, Bytes: size})
+		s.objectByFile[s.prefix+e.File] = remoteObject{e, name}
 	}
 	return nil
-}
-
-func (p *remotePartition) String() string {
-	return fmt.Sprintf("%s/%d", p.topic.Name, p.Partition.Partition)
-}
-
-func (p *remotePartition) findUnlisted(stored []remoteformat.ObjectName) {
-	for _, n := range stored {
-		switch {
-		case n.End <= p.End:
-		case n.Recovery == p.catalog.Recovery:
-			p.unconfirmedEnd = max(p.unconfirmedEnd, n.End)
-		default:
-			p.hasObjectsBeforeRecovery = true
-		}
-	}
-}
-
-func (p *remotePartition) noteOmissions() {
-	if p.unconfirmedEnd > p.End {
-		p.note(fmt.Sprintf("%s: offsets %d to %d are left out: they were uploaded, but the bucket does not show "+
-			"whether the cluster had verified and committed them", p, p.End, p.unconfirmedEnd-1))
-	}
-	if p.hasObjectsBeforeRecovery {
-		p.note(fmt.Sprintf("%s: objects from before a disaster recovery are left out, because the recovery "+
-			"may have discarded their records", p))
-	}
 }

@@ -9,20 +9,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/remoteformat"
-)
-
-const (
-	// remoteFileBytesMax limits the catalog and an index file. It holds a catalog of 100,000 topics.
-	remoteFileBytesMax = 128 << 20
-	// concurrentIndexReadsMax hides the latency of an object store, because index files are small.
-	concurrentIndexReadsMax = 32
 )
 
 var errCatalog = errors.New("cannot read the list of topics")
 
-// remoteSource presents a cluster's tiered storage as a backup whose segments are the committed objects.
+// remoteSource presents a cluster's tiered storage as a backup whose segments are the objects.
 type remoteSource struct {
 	location Place
 	lister   PrefixLister
@@ -30,9 +22,10 @@ type remoteSource struct {
 	prefix   string // of the cluster's files in location
 	catalog  *remoteformat.Catalog
 
-	mu           sync.Mutex
-	objectByFile map[string]remoteObject
-	isNoted      map[string]bool
+	objectByFile map[string]remoteObject // complete once the manifest is built
+
+	mu      sync.Mutex
+	isNoted map[string]bool
 }
 
 func newRemoteSource(location Place, lister PrefixLister, o *RemoteOptions) *remoteSource {
@@ -53,16 +46,6 @@ func (s *remoteSource) note(text string) {
 	}
 }
 
-// skipIfAllowed returns nil for damage if the caller has asked to skip it.
-func (s *remoteSource) skipIfAllowed(err error) error {
-	if !s.options.SkipDamaged || !errors.Is(err, ErrDamaged) {
-		return err
-	}
-
-	s.note("skipped: " + err.Error())
-	return nil
-}
-
 func (s *remoteSource) markProgress() { s.options.Progress.progressEventCount.Add(1) }
 
 func (s *remoteSource) list(ctx context.Context, prefix string, each func(name string)) error {
@@ -80,14 +63,18 @@ func (s *remoteSource) readFile(ctx context.Context, name string) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
+	return remoteformat.ReadFile(progressReader{f, s}, size)
+}
 
-	var data []byte
-	if size > remoteFileBytesMax {
-		err = corruptBackupError(name, "the file has %d bytes, but may have at most %d", size, remoteFileBytesMax)
-	} else {
-		data, err = io.ReadAll(io.LimitReader(f, remoteFileBytesMax))
-	}
-	return data, errors.Join(err, f.Close())
+// progressReader keeps the watchdog from ending a long download.
+type progressReader struct {
+	io.ReadCloser
+	source *remoteSource
+}
+
+func (r progressReader) Read(p []byte) (int, error) {
+	defer r.source.markProgress()
+	return r.ReadCloser.Read(p)
 }
 
 func decodingError(name string, err error) error {
@@ -149,6 +136,11 @@ func (s *remoteSource) findCluster(ctx context.Context, targetCluster string) (p
 // buildManifest reads the index files of the selected topics, or of all if names is empty.
 func (s *remoteSource) buildManifest(ctx context.Context, names []string, progress *Progress) (*Manifest, error) {
 	m := &Manifest{ID: "remote " + s.catalog.Cluster, Cluster: s.catalog.Cluster}
+	m.Access, m.Defaults = accessFromCatalog(s.catalog.Access), s.catalog.Defaults
+	if err := m.Access.validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", errCatalog, err)
+	}
+
 	for _, t := range s.catalog.Topics {
 		topic, err := topicFromCatalog(t)
 		if err != nil {
@@ -162,22 +154,10 @@ func (s *remoteSource) buildManifest(ctx context.Context, names []string, progre
 		return nil, err
 	}
 
-	var all []*remotePartition
-	for _, t := range topics {
-		for i := range t.Partitions {
-			all = append(all, &remotePartition{remoteSource: s, topic: t, Partition: &t.Partitions[i]})
-		}
+	if err := s.loadPartitions(ctx, topics, progress); err != nil {
+		return nil, err
 	}
-
-	progress.startPhase("listing", 0, len(all))
-	err = async.Try(ctx, concurrentIndexReadsMax, len(all), func(ctx context.Context, i int) error {
-		defer progress.markPartitionDone()
-		return all[i].load(ctx)
-	})
-	for i := 0; i < len(all) && err == nil; i++ {
-		all[i].noteOmissions()
-	}
-	return m, err
+	return m, s.loadCommittedOffsets(ctx, topics)
 }
 
 func topicFromCatalog(t remoteformat.Topic) (Topic, error) {
@@ -187,11 +167,11 @@ func topicFromCatalog(t remoteformat.Topic) (Topic, error) {
 	}
 
 	topic := Topic{
-		Name: t.Name, ID: t.ID, Replicas: t.Replicas, Settings: t.Settings,
+		Name: t.Name, ID: t.ID, Replicas: t.Replicas, Settings: t.Settings, Queues: queuesFromCatalog(t.Queues),
 		RetentionMillis: t.RetentionMillis, RetentionBytes: t.RetentionBytes,
 	}
 	for i := range uint32(t.Partitions) {
 		topic.Partitions = append(topic.Partitions, Partition{Partition: i})
 	}
-	return topic, nil
+	return topic, topic.checkQueues()
 }

@@ -30,8 +30,9 @@ type PrefixLister interface {
 var _ PrefixLister = directoryBackupLocation{}
 
 // RestoreFromRemote rebuilds the tiered topics of another cluster from its bucket alone, with their names,
-// settings and offsets. It only reads that bucket. It leaves out aborted and deleted records, and objects that
-// are not known to be committed. Each Partition.End of the result is where the rebuilt partition ends.
+// settings, offsets and ACLs. It only reads that bucket, and leaves out aborted and deleted records. Consumer
+// groups continue at or before where they were, and queues deliver every record again. Each Partition.End of
+// the result is where the rebuilt partition ends.
 //
 // It verifies, resumes and fails like [Restore].
 func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) ([]Restored, error) {
@@ -54,7 +55,7 @@ func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) (
 	}
 	if errors.Is(err, ErrDamaged) && !o.SkipDamaged && !errors.Is(err, errCatalog) {
 		err = fmt.Errorf("%w\nrestore the files from an earlier version of the bucket, select other topics with "+
-			"--topic, or leave out their records with --skip-damaged", err)
+			"--topic, or restore only the intact records with --skip-damaged", err)
 	}
 	return restored, cancellationCause(ctx, err)
 }
@@ -81,6 +82,7 @@ func openRemote(ctx context.Context, c *client.Client, o *RemoteOptions) (*opene
 		s.catalog.Cluster, s.catalog.WrittenAt.Format(time.RFC3339)))
 
 	a := &openedBackup{backupLocation: location, progress: o.Progress, remote: s}
+	a.isProtectionUnknown = s.catalog.Access == nil
 	if a.manifest, err = s.buildManifest(ctx, o.Topics, a.progress); err != nil {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", err)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"strconv"
 	"strings"
 	"sync"
@@ -193,6 +194,14 @@ func (l *lazyBucket) ReadRange(ctx context.Context, name string, offset, length 
 		return err
 	})
 	return data, err
+}
+
+func (l *lazyBucket) Get(ctx context.Context, name string) (content io.ReadCloser, size int64, err error) {
+	err = l.withBucket(func(b s3flags.Store) (err error) {
+		content, size, err = b.Get(ctx, name)
+		return err
+	})
+	return content, size, err
 }
 
 func (l *lazyBucket) ListPrefix(ctx context.Context, prefix string, each func(name string) error) error {

@@ -2,6 +2,7 @@ package objstore
 
 import (
 	"context"
+	"io"
 	"time"
 )
 
@@ -15,6 +16,9 @@ type Store interface {
 	// ReadRange returns exactly length bytes. The error matches [io/fs.ErrNotExist] only if the object
 	// does not exist, and [io.EOF] only if it is too short.
 	ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error)
+	// Get opens a whole object, and returns its size. The error matches [io/fs.ErrNotExist] only if the
+	// object does not exist.
+	Get(ctx context.Context, name string) (io.ReadCloser, int64, error)
 	// ListPrefix calls each for every object under a prefix that ends in a slash. It returns the first
 	// error of each.
 	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error

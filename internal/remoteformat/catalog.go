@@ -12,6 +12,45 @@ type Catalog struct {
 	Recovery  uint64    `json:"recovery"`
 	WrittenAt time.Time `json:"written_at"`
 	Topics    []Topic   `json:"topics"`
+	// Access is nil if release 0.6.0 has written the file, which then has no defaults and queues either.
+	Access *Access `json:"access,omitempty"`
+	// Defaults holds the cluster-wide defaults that are set.
+	Defaults map[string]string `json:"defaults,omitempty"`
+}
+
+// Access describes how the cluster protects its records. It has no credentials.
+type Access struct {
+	Authorization          bool   `json:"authorization"`
+	AuthenticationRequired bool   `json:"authentication_required"`
+	Rules                  []Rule `json:"rules"`
+	// Users lists the users that belong to a group, sorted by name.
+	Users []User `json:"users"`
+}
+
+// Rule is an ACL, with the values of the gRPC API's AccessRule.
+type Rule struct {
+	Principal   string `json:"principal"`
+	Operation   string `json:"operation"`
+	Kind        string `json:"kind"`
+	Name        string `json:"name,omitempty"`
+	Prefixed    bool   `json:"prefixed,omitempty"`
+	Deny        bool   `json:"deny,omitempty"`
+	Host        string `json:"host,omitempty"`
+	HostIsRange bool   `json:"host_is_range,omitempty"`
+}
+
+// User names the groups of users to which a user belongs.
+type User struct {
+	Name   string   `json:"name"`
+	Groups []string `json:"member_of"`
+}
+
+// Queue is a queue that reads a Topic, without its delivery state.
+type Queue struct {
+	Name                  string            `json:"name"`
+	Settings              map[string]string `json:"settings,omitempty"`
+	ConsumersOnly         bool              `json:"consumers_only,omitempty"`
+	DeadLettersUnapproved bool              `json:"dead_letters_unapproved,omitempty"`
 }
 
 // Topic is a topic in a Catalog. A retention of 0 is unlimited.
@@ -23,6 +62,7 @@ type Topic struct {
 	RetentionMillis int64             `json:"retention_ms"`
 	RetentionBytes  int64             `json:"retention_bytes"`
 	Settings        map[string]string `json:"settings"`
+	Queues          []Queue           `json:"queues,omitempty"` // sorted by name
 }
 
 // Encode returns the file's content.

@@ -38,8 +38,8 @@ const indexNamePrefix = IndexDirectory + "of-"
 type IndexName struct {
 	// The file lists the objects with the offsets [Start, End). It lists none if they are equal.
 	Start, End int64
-	// LogStart is the first retained offset, but at most the end of the last committed object. The highest
-	// one among a partition's files applies.
+	// LogStart is the first retained offset, or an earlier one if no object has the offsets in between.
+	// The highest one among a partition's files applies.
 	LogStart int64
 	Recovery uint64
 	// LastObject is ObjectName.Random of the last listed object, or 0. It tells the files of two clones apart.

@@ -65,6 +65,10 @@ func FuzzDecodeFiles(f *testing.F) {
 			t.Error("DecodeSchemas() returned both records and an error")
 		}
 
+		if c, err := DecodeConsumers(data); err == nil && c == nil {
+			t.Error("DecodeConsumers() returned neither a result nor an error")
+		}
+
 		name, ok := ParseIndexName(text)
 		if x, err := DecodeIndex(name, data); ok && err == nil && (len(x.Objects) == 0) != (name.Start == name.End) {
 			t.Errorf("DecodeIndex(%s) has %d objects", text, len(x.Objects))

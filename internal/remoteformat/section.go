@@ -45,18 +45,13 @@ func (b Batch) AppendTo(dst []byte) []byte {
 // DecodeSection calls each for the batches of a section until it returns false. Their data aliases the
 // section. It returns false if the section is malformed.
 func DecodeSection(data []byte, each func(Batch) bool) bool {
-	if len(data) == 0 || data[0] != sectionFormat {
+	count, data, ok := cutSectionHeader(data)
+	if !ok {
 		return false
 	}
 
-	count, n := binary.Uvarint(data[1:])
-	if n <= 0 {
-		return false
-	}
-
-	for data = data[1+n:]; count > 0; count-- {
+	for ; count > 0; count-- {
 		var b Batch
-		var ok bool
 		if b, data, ok = cutBatch(data); !ok {
 			return false
 		}
@@ -65,6 +60,18 @@ func DecodeSection(data []byte, each func(Batch) bool) bool {
 		}
 	}
 	return len(data) == 0
+}
+
+func cutSectionHeader(data []byte) (batches uint64, rest []byte, ok bool) {
+	if len(data) == 0 || data[0] != sectionFormat {
+		return 0, nil, false
+	}
+
+	batches, n := binary.Uvarint(data[1:])
+	if n <= 0 {
+		return 0, nil, false
+	}
+	return batches, data[1+n:], true
 }
 
 func cutBatch(data []byte) (b Batch, rest []byte, ok bool) {

@@ -8,6 +8,7 @@
 //     that acknowledge a write before it is durable. A majority of the nodes must also find it.
 //  3. The leader proposes a partition.Offload, which deletes the local copies.
 //  4. Storage.UpdateIndex records the commit in the bucket, for a restore without the cluster.
+//     It also finds the index files of another history, which stop all steps (foreign_index.go).
 //  5. Storage.Sweep later deletes the objects that have expired or were never committed.
 //
 // The metadata leader calls Storage.Maintain, which detects clones of the cluster (owner.go) and

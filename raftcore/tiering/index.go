@@ -3,6 +3,7 @@ package tiering
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -20,48 +21,65 @@ type IndexProgress struct {
 	IsKnown bool
 	// The files list all retained objects before End.
 	LogStart, End raftcore.Offset
-	// Foreign lists the files that contradict the replica's state, such as a clone's files. The next
-	// update deletes them. A deposed leader takes its successor's files for foreign, so the caller must first
-	// remain the leader for longer than an election timeout.
-	Foreign []remoteformat.IndexName
+	// IsOwn means that the latest listing had no file that contradicts the replica's state. Until then, the
+	// caller must neither upload nor sweep.
+	IsOwn bool
+	// IsForeign means that it had one. If the next update still finds one, it reports a conflict. A deposed
+	// leader takes its successor's files for foreign, so the caller must first remain the leader for longer
+	// than an election timeout.
+	IsForeign bool
+	// needsFile means that all files are from before a disaster recovery, so a restore refuses them.
+	needsFile bool
 }
 
-// IsBehind reports whether UpdateIndex has work for a partition with the given state.
-func (p IndexProgress) IsBehind(state *partition.Summary) bool {
-	return !p.IsKnown || p.End < state.Remote.End || p.LogStart < indexedLogStart(state)
+// IsBehind reports whether UpdateIndex has work for a partition with the given state, whose leader has
+// uploaded objects up to uploadedEnd.
+func (p IndexProgress) IsBehind(state *partition.Summary, uploadedEnd raftcore.Offset) bool {
+	return !p.IsKnown || p.needsFile || p.End < state.Remote.End || p.LogStart < indexedLogStart(state, uploadedEnd)
 }
 
-// indexedLogStart stays the same while the partition has no remote records, so that their retention costs no
-// request.
-func indexedLogStart(state *partition.Summary) raftcore.Offset {
-	return min(state.LogStart, state.Remote.End)
+// indexedLogStart stays the same while no object has retained records, so that the retention of local records
+// costs no request. Uncommitted objects count, because a restore reads them too.
+func indexedLogStart(state *partition.Summary, uploadedEnd raftcore.Offset) raftcore.Offset {
+	return min(state.LogStart, max(state.Remote.End, uploadedEnd))
 }
 
 // UpdateIndex writes at most one index file, so that a restore can tell which objects are committed and
 // retained. If the progress is unknown, it lists the files first.
-func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexProgress, error) {
-	// The files of two clones would describe two histories. Health reports the conflict.
-	if s.Metadata().RemoteStorage().GetHasConflict() {
-		return IndexProgress{}, nil
+func (s *Storage) UpdateIndex(
+	r Replica, prefix string, p IndexProgress, uploadedEnd raftcore.Offset,
+) (IndexProgress, error) {
+	hasConflict := s.Metadata().RemoteStorage().GetHasConflict()
+	if !p.IsKnown {
+		found, err := s.findIndexProgress(r, prefix)
+		if err != nil {
+			return p, err
+		}
+
+		if found.IsForeign && p.IsForeign {
+			if !hasConflict {
+				err = s.ReportConflict()
+			}
+			return found, cmp.Or(err, ErrForeignIndex)
+		}
+		p, uploadedEnd = found, math.MaxInt64 // an earlier leader may have uploaded any local record
 	}
 
-	err := s.CheckUpload()
-	if err == nil && !p.IsKnown {
-		err = s.deleteForeignIndexes(r, prefix, p.Foreign)
-	}
-	if err == nil && !p.IsKnown {
-		p, err = s.findIndexProgress(r, prefix)
-	}
-	if err != nil || !p.IsKnown {
-		return p, err
+	// The files of two clones would describe two histories. Health reports the conflict.
+	if hasConflict || p.IsForeign {
+		return p, nil
 	}
 
 	var name remoteformat.IndexName
 	var index *remoteformat.Index
 	if err := r.withView(func(v store.View, keyPrefix []byte) (err error) {
-		name, index, err = nextIndex(v, keyPrefix, prefix, p)
+		name, index, err = nextIndex(v, keyPrefix, prefix, p, uploadedEnd)
 		return err
 	}); err != nil || index == nil {
+		return p, err
+	}
+
+	if err := s.CheckDescribe(); err != nil {
 		return p, err
 	}
 
@@ -73,19 +91,23 @@ func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexP
 	if err != nil {
 		return p, fmt.Errorf("write the index %s%s: %w", prefix, name, err)
 	}
-	return IndexProgress{IsKnown: true, LogStart: raftcore.Offset(name.LogStart), End: raftcore.Offset(name.End)}, nil
+	return knownProgress(name.LogStart, name.End), nil
+}
+
+func knownProgress(logStart, end int64) IndexProgress {
+	return IndexProgress{IsKnown: true, IsOwn: true, LogStart: raftcore.Offset(logStart), End: raftcore.Offset(end)}
 }
 
 // nextIndex returns a nil index if the files are up to date.
 func nextIndex(
-	v store.View, keyPrefix []byte, prefix string, p IndexProgress,
+	v store.View, keyPrefix []byte, prefix string, p IndexProgress, uploadedEnd raftcore.Offset,
 ) (name remoteformat.IndexName, index *remoteformat.Index, err error) {
 	state, err := partition.LoadSummary(v, keyPrefix)
-	if err != nil || !p.IsBehind(&state) {
+	if err != nil || !p.IsBehind(&state, uploadedEnd) {
 		return name, nil, err
 	}
 
-	logStart := max(p.LogStart, indexedLogStart(&state))
+	logStart := max(p.LogStart, indexedLogStart(&state, uploadedEnd))
 	from := max(p.End, logStart)
 	name = remoteformat.IndexName{Start: int64(from), End: int64(from), LogStart: int64(logStart)}
 	index = new(remoteformat.Index)
@@ -128,13 +150,21 @@ func (s *Storage) listIndexes(prefix string) (current, ofEarlierRecoveries []rem
 
 // findIndexProgress ends at the first offset that no file covers, so that a missing file is written again.
 func (s *Storage) findIndexProgress(r Replica, prefix string) (IndexProgress, error) {
-	names, _, err := s.listIndexes(prefix)
+	if err := s.CheckUpload(); err != nil {
+		return IndexProgress{}, err
+	}
+
+	names, ofEarlierRecoveries, err := s.listIndexes(prefix)
 	if err != nil {
 		return IndexProgress{}, err
 	}
 
-	if foreign, err := findForeignIndexes(r, prefix, names); err != nil || len(foreign) > 0 {
-		return IndexProgress{Foreign: foreign}, err
+	foreign, err := findForeignIndexes(r, prefix, names)
+	if err != nil {
+		return IndexProgress{}, err
+	}
+	if len(foreign) > 0 {
+		return IndexProgress{IsForeign: true}, s.markForeignIndexes(prefix, foreign)
 	}
 
 	logStart := remoteformat.HighestLogStart(names)
@@ -144,7 +174,10 @@ func (s *Storage) findIndexProgress(r Replica, prefix string) (IndexProgress, er
 			end = max(end, n.End)
 		}
 	}
-	return IndexProgress{IsKnown: true, LogStart: raftcore.Offset(logStart), End: raftcore.Offset(end)}, nil
+
+	p := knownProgress(logStart, end)
+	p.needsFile = len(names) == 0 && len(ofEarlierRecoveries) > 0
+	return p, nil
 }
 
 // deleteOldIndexes deletes the files that a restore no longer needs. It keeps one with the highest log start.

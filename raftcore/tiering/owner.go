@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
@@ -16,7 +17,7 @@ import (
 // token records a conflict, and writes the conflict object for the other cluster to find.
 const (
 	ownerObject    = "owner"
-	conflictObject = "conflict"
+	conflictObject = remoteformat.ConflictName
 
 	tokenBytes = 16
 	// tokensPerSweepWait is how many tokens are used within Storage.SweepAfterMillis.
@@ -67,11 +68,37 @@ func (s *Storage) readOwnership(claimed *metav1.RemoteStorage) (token uint64, ha
 		return token, true, nil
 	}
 
-	_, err = s.readToken(conflictObject)
+	hasConflict, err = s.hasConflictObject()
+	return token, hasConflict, err
+}
+
+func (s *Storage) hasConflictObject() (bool, error) {
+	_, err := s.readToken(conflictObject)
 	if errors.Is(err, ErrNoOwner) {
-		return token, false, nil
+		return false, nil
 	}
-	return token, err == nil, err
+	return err == nil, err
+}
+
+// CheckDescribe is like CheckUpload, for the files that a restore reads. It also fails once any node has
+// reported a clone, which is before the metadata has the conflict.
+func (s *Storage) CheckDescribe() error {
+	if err := s.CheckUpload(); err != nil {
+		return err
+	}
+
+	hasConflict, err := s.hasConflictObject()
+	if hasConflict {
+		s.Counters.Conflicts.Add(1)
+		return ErrConflict
+	}
+	return err
+}
+
+// ReportConflict makes the cluster and its clones stop describing and deleting objects until a claim.
+func (s *Storage) ReportConflict() error {
+	defer s.Counters.Conflicts.Add(1)
+	return s.writeToken(conflictObject, s.Metadata().RemoteStorage().GetOwnerToken())
 }
 
 // readToken returns ErrNoOwner if the object is missing or has no token.
@@ -182,10 +209,31 @@ func (s *Storage) finishClaim(claimed *metav1.RemoteStorage) (*metav1.Command, e
 	if err := s.writeOwner(claimed); err != nil {
 		return nil, err
 	}
-	if err := s.Bucket.Delete(conflictObject); err != nil {
-		return nil, fmt.Errorf("delete from %s: %w", s.Location, err)
+	if err := s.deleteMarkedIndexes(); err != nil {
+		return nil, err
+	}
+	if err := s.endConflict(claimed.GetTokenMs()); err != nil {
+		return nil, err
 	}
 	return changeClaim(claimed, func(next *metav1.RemoteStorage) { next.IsClaiming = false }), nil
+}
+
+// endConflict records the time, so that a restore ignores the objects that the clone has left.
+func (s *Storage) endConflict(claimMillis int64) error {
+	hasConflict, err := s.hasConflictObject()
+	if hasConflict {
+		err = s.writeToken(remoteformat.ConflictEndName, uint64(claimMillis))
+	}
+	if err != nil {
+		return err
+	}
+
+	for _, name := range []string{catalogStampObject, conflictObject} {
+		if err := s.Bucket.Delete(name); err != nil {
+			return fmt.Errorf("delete from %s: %w", s.Location, err)
+		}
+	}
+	return nil
 }
 
 // TokenLifetimeMillis returns how long the owner object keeps a token.

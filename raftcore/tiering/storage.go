@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -26,6 +27,8 @@ const (
 // Storage is a node's remote storage. Its exported fields do not change once it is in use.
 type Storage struct {
 	Bucket Bucket
+	// Files is the Bucket as a restore reads it.
+	Files remoteformat.Files
 	// Run runs an upload on another goroutine. It never blocks, and limits how many run at a time.
 	// RunVerification and RunSweep have limits of their own, so that no kind of job blocks another. If they
 	// are nil, Run is used.
@@ -35,6 +38,9 @@ type Storage struct {
 	// CheckUnlisted, if not nil, is called for a retained object that a listing has omitted. A listing can be
 	// stale, so the object may still exist.
 	CheckUnlisted func(*partition.RemoteObject) error
+	// AwaitCatalog, if not nil, returns nil once the bucket's catalog is as recent as the node's metadata. An
+	// object is restorable from its upload on, so its ACLs must be in the bucket first.
+	AwaitCatalog func() error
 	// Random returns a number that no other node or clone of the cluster can repeat.
 	Random   func() uint64
 	Recovery uint64 // the cluster's number of disaster recoveries
@@ -80,6 +86,8 @@ type Counters struct {
 	ReadBytes, ReadErrors                                            atomic.Uint64 // including verifications
 	// FailedSteps counts the uploads, verifications and sweeps that failed.
 	FailedSteps atomic.Uint64
+	// Conflicts counts the signs of a clone that the metadata did not have yet.
+	Conflicts atomic.Uint64
 }
 
 // Replica gives short views of a partition's local replica.
@@ -124,6 +132,11 @@ func (s *Storage) Upload(r Replica, policy Policy, after raftcore.Offset, nowMil
 
 	if err := s.CheckUpload(); err != nil {
 		return result, err
+	}
+	if s.AwaitCatalog != nil {
+		if err := s.AwaitCatalog(); err != nil {
+			return result, err
+		}
 	}
 
 	from, to := plan.Range()

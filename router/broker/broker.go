@@ -140,7 +140,7 @@ func New(cfg request.Config) *Broker {
 	b.backgroundLoops.Go(func() { mirrorService.Run(d.CallTracker.DrainStartedCtx) })
 	b.backgroundLoops.Go(func() { queueService.Run(d.CallTracker.DrainStartedCtx) })
 	if remoteMonitor != nil {
-		b.backgroundLoops.Go(func() { remoteMonitor.Run(d.CallTracker.DrainStartedCtx) })
+		b.backgroundLoops.Go(func() { remoteMonitor.Run(d.CallTracker.DrainStartedCtx, groups) })
 	}
 	return b
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/objstore"
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 )
 
@@ -54,6 +55,21 @@ func (b *Bucket) GetRange(name string, offset, length int64) (data []byte, err e
 	return data, err
 }
 
+// Get implements remoteformat.Files.
+func (b *Bucket) Get(name string) (data []byte, err error) {
+	err = b.withDeadline(0, func(ctx context.Context, deadline *time.Timer) error {
+		content, size, err := b.store.Get(ctx, b.prefix+name)
+		if err != nil {
+			return err
+		}
+
+		deadline.Reset(timeoutFor(size))
+		data, err = remoteformat.ReadFile(content, size)
+		return err
+	})
+	return data, err
+}
+
 // List implements tiering.Bucket. The deadline applies to the wait for each name.
 func (b *Bucket) List(prefix string, each func(name string) error) error {
 	return b.withDeadline(0, func(ctx context.Context, deadline *time.Timer) error {
@@ -80,7 +96,7 @@ func (b *Bucket) withDeadline(bytes int64, request func(context.Context, *time.T
 	ctx, cancel := context.WithCancelCause(b.ctx)
 	defer cancel(nil)
 
-	timeout := requestTimeout + time.Duration(bytes/bytesPerSecondMin)*time.Second
+	timeout := timeoutFor(bytes)
 	deadline := time.AfterFunc(timeout, func() {
 		cancel(fmt.Errorf("the object store did not respond within %v", timeout))
 	})
@@ -91,4 +107,8 @@ func (b *Bucket) withDeadline(bytes int64, request func(context.Context, *time.T
 		return context.Cause(ctx)
 	}
 	return err
+}
+
+func timeoutFor(bytes int64) time.Duration {
+	return requestTimeout + time.Duration(bytes/bytesPerSecondMin)*time.Second
 }

@@ -32,9 +32,10 @@ func (c *ClusterView) tieringFindings() (reasons, notes []*multiraftv1.HealthRea
 	if claimed := c.meta.RemoteStorage(); claimed.GetHasConflict() {
 		cluster.Add(OfKind(healthkind.RemoteStorageConflict),
 			fmt.Sprintf("another cluster with the same ID has used %s", claimed.GetLocation()),
-			"that happens with a clone of the cluster's disks, and can happen after a disaster recovery. "+
-				"No object is deleted, because each cluster may need the other's expired objects",
-			"stop the other cluster permanently, then run mrctl remote claim")
+			"that happens with a clone or an outdated copy of the cluster's disks, and can happen after a disaster "+
+				"recovery. No object is deleted, and new objects cannot be restored from the bucket",
+			"decide which cluster has the right data, and stop the other permanently. Then run mrctl remote claim, "+
+				"which replaces the other's history in the bucket")
 	}
 
 	return slices.Concat(cluster.findingsWithOverflowSummary(), c.bucketFindings(), c.uploadProblems(),

@@ -32,7 +32,11 @@ type Admin struct {
 	monitor *Monitor // nil if the node has no remote storage
 	// verifySlot limits the memory of all verifications to that of one.
 	verifySlot chan struct{}
-	findSlots  chan struct{}
+	// fileChecks holds the checks whose result no call has fetched yet, by partition prefix. verifySlot guards it.
+	fileChecks map[string]*fileCheck
+	// fileCheckSlot admits one of them at a time.
+	fileCheckSlot chan struct{}
+	findSlots     chan struct{}
 	// moveSlot admits one step of a move at a time, and guards copyCheck.
 	moveSlot  chan struct{}
 	copyCheck *copyCheck
@@ -42,6 +46,7 @@ type Admin struct {
 func NewAdmin(d *request.Deps, logs PartitionLogs, monitor *Monitor) *Admin {
 	return &Admin{
 		deps: d, logs: logs, monitor: monitor, verifySlot: make(chan struct{}, 1),
+		fileChecks: map[string]*fileCheck{}, fileCheckSlot: make(chan struct{}, 1),
 		findSlots: make(chan struct{}, concurrentFindsMax), moveSlot: make(chan struct{}, 1),
 	}
 }
@@ -183,8 +188,7 @@ func (a *Admin) VerifyRemoteObjects(
 				return nil, err
 			}
 
-			prefix := tiering.PartitionPrefix(topic.GetTopicId(), int(req.GetPartition()))
-			resp, err := a.verifyNext(ctx, h, from, prefix)
+			resp, err := a.verifyNext(ctx, h, from, topic.GetTopicId(), int(req.GetPartition()))
 			if err != nil {
 				return nil, reason.Errorf(reason.ReplicaFailed, "%v", err)
 			}
@@ -193,7 +197,7 @@ func (a *Admin) VerifyRemoteObjects(
 }
 
 func (a *Admin) verifyNext(
-	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, prefix string,
+	ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, topicID uint64, index int,
 ) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
 	select {
 	case a.verifySlot <- struct{}{}:
@@ -202,20 +206,22 @@ func (a *Admin) verifyNext(
 		return nil, errors.New("the node is busy with another verification")
 	}
 
+	if from == 0 {
+		delete(a.fileChecks, tiering.PartitionPrefix(topicID, index)) // of an abandoned verification
+	}
+
 	o, err := firstObjectAfter(a.logs, h, from)
 	if err != nil {
 		return nil, err
 	}
 	if o == nil {
-		unlisted, err := a.listUnlisted(h, prefix)
-		return &multiraftv1.VerifyRemoteObjectsResponse{Unlisted: unlisted}, err
+		return a.verifyFiles(ctx, h, from, topicID, index)
 	}
 
 	first, end := nextSections(o, from)
 	resp := &multiraftv1.VerifyRemoteObjectsResponse{NextOffset: int64(o.Sections[end-1].End)}
 	err = async.Try(ctx, concurrentReadsMax, end-first, func(_ context.Context, i int) error {
-		_, err := a.monitor.Section(o, first+i)
-		return err
+		return a.verifySection(o, first+i)
 	})
 
 	switch {

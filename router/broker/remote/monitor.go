@@ -42,10 +42,16 @@ type Monitor struct {
 	// failedFinds counts the objects of other nodes that this node has not found.
 	failedFinds atomic.Uint64
 
+	// isCatalogOwner means that this node leads the metadata, and has checked and written the catalog.
+	isCatalogOwner atomic.Bool
+	// seenStamp is the latest stamp of the catalog that an upload has read, or nil.
+	seenStamp atomic.Pointer[tiering.CatalogStamp]
+
 	hasCheckedWrite bool // used only by checkUnusedBucket
 
 	mu                                          sync.Mutex
 	problem, maintenanceProblem, catalogProblem string
+	consumersProblem                            string
 	lostByName                                  map[string]lostObject
 	diskFullIn                                  time.Duration
 	// failedRead is the latest read that failed although its object is not known to be lost. Each check
@@ -53,11 +59,11 @@ type Monitor struct {
 	failedRead *sectionRef
 }
 
-// NewMonitor returns a Monitor for d.Config.RemoteStorage, and sets its FindAtPeers and CheckUnlisted.
-// The caller must call Run.
+// NewMonitor returns a Monitor for d.Config.RemoteStorage, and sets its FindAtPeers, CheckUnlisted and
+// AwaitCatalog. The caller must call Run.
 func NewMonitor(d *request.Deps, logs PartitionLogs) *Monitor {
 	m := &Monitor{deps: d, storage: d.Config.RemoteStorage, logs: logs, lostByName: map[string]lostObject{}}
-	m.storage.FindAtPeers = m.findAtPeers
+	m.storage.FindAtPeers, m.storage.AwaitCatalog = m.findAtPeers, m.awaitCatalog
 	m.storage.CheckUnlisted = func(o *partition.RemoteObject) error { return m.probeSection(o, 0) }
 	return m
 }
@@ -71,18 +77,19 @@ func (m *Monitor) Status() *multiraftv1.RemoteStorageStatus {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.Problem, s.MaintenanceProblem = m.problem, cmp.Or(m.maintenanceProblem, m.catalogProblem)
+	s.Problem, s.MaintenanceProblem = m.problem, cmp.Or(m.maintenanceProblem, m.catalogProblem, m.consumersProblem)
 	s.DiskFullInMs = m.diskFullIn.Milliseconds()
 	return s
 }
 
 // Run returns when ctx is done.
-func (m *Monitor) Run(ctx context.Context) {
+func (m *Monitor) Run(ctx context.Context, groups ConsumerGroups) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
 
 	loops.Go(func() { m.watchDisk(ctx) })
 	loops.Go(func() { m.keepCatalogCurrent(ctx) })
+	loops.Go(func() { m.keepConsumersCurrent(ctx, groups) })
 	loops.Go(func() { m.repeat(ctx, &m.maintenanceProblem, m.maintain) })
 	m.repeat(ctx, &m.problem, m.checkBucket)
 }
@@ -90,7 +97,7 @@ func (m *Monitor) Run(ctx context.Context) {
 // inputs holds the facts whose change makes a step due.
 type inputs struct {
 	isLeader, isUsed, isFailing, hasAgreedTime bool
-	claimRevision, failedFinds                 uint64
+	claimRevision, failedFinds, conflicts      uint64
 	purgedTopics                               int
 }
 
@@ -103,6 +110,7 @@ func (m *Monitor) currentInputs() inputs {
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
 		claimRevision: meta.RemoteStorage().GetRevision(),
 		failedFinds:   m.failedFinds.Load(),
+		conflicts:     m.storage.Counters.Conflicts.Load(),
 		purgedTopics:  len(meta.PurgedTopics()),
 	}
 }
@@ -132,7 +140,7 @@ func (m *Monitor) interval(problem *string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	interval := time.Duration(m.storage.TokenLifetimeMillis()) * time.Millisecond
+	interval := m.tokenLifetime()
 	if *problem != "" || problem == &m.problem && len(m.lostByName) > 0 {
 		return min(interval, retryInterval)
 	}

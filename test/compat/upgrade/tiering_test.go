@@ -34,18 +34,57 @@ func TestRestoreFromRemoteReadsOldObjects(t *testing.T) {
 	dir := r.startTiering()
 
 	r.upgradeWithFullStop()
-	for _, pattern := range []string{"*/topics.json", "*/*/*/index/*"} {
-		testkit.Eventually(t, "the bucket has "+pattern, func() bool {
-			files, err := filepath.Glob(filepath.Join(dir, pattern))
-			r.must(err)
-			return len(files) > 0
-		})
-	}
+	r.awaitBucketFiles(dir, "*/topics.json", "*/*/*/index/*")
 
 	target := newUpgradeCluster(t, previousRelease)
 	target.runMrctl("", "restore", "--from-remote", dir)
 	if got := target.readTopic("events"); got != "first\n" {
 		t.Errorf("read %q, want the record first", got)
+	}
+}
+
+// The previous release's first object starts inside a batch, and its bucket has no ACLs.
+func TestRestoreFromRemoteReadsOldBucket(t *testing.T) {
+	r := newUpgradeCluster(t, previousRelease)
+	dir := r.startTiering()
+
+	r.runMrctl("", strings.Fields("topic alter events --config remote.log.copy.disable=true")...)
+	r.runMrctl("deleted\nkept\n", "append", "events")
+	r.runMrctl("", strings.Fields("topic delete-records events --partition 0 --before 2")...)
+	r.runMrctl("", strings.Fields("topic alter events --reset-config remote.log.copy.disable")...)
+	r.awaitRemoteEnd(3)
+	r.awaitBucketFiles(dir, "*/topics.json", "*/*/*/index/of-*2-*3-2-*")
+
+	target := newUpgradeCluster(t, previousRelease)
+	target.runMrctl("", "restore", "--from-remote", dir, "--no-protection", "--no-record-times", "--no-schemas")
+	if got := target.readTopic("events"); got != "kept\n" {
+		t.Errorf("read %q, want the record kept", got)
+	}
+}
+
+// After a rollback, the previous release's mrctl must be able to read what this build has written.
+func TestOldMrctlRestoresFromNewBucket(t *testing.T) {
+	r := newUpgradeCluster(t, previousRelease)
+	dir := r.startTiering()
+
+	r.rollingRestart(thisBuild, r.nodes...)
+	r.runMrctl("next\n", "append", "events")
+	r.awaitBucketFiles(dir, "*/consumers.json", "*/*/*/index/of-*-*2-0-*")
+
+	target := newUpgradeCluster(t, previousRelease)
+	target.runOldMrctl("", "restore", "--from-remote", dir)
+	if got := target.readTopic("events"); got != "first\nnext\n" {
+		t.Errorf("read %q, want the records first and next", got)
+	}
+}
+
+func (r *upgradeCluster) awaitBucketFiles(dir string, patterns ...string) {
+	for _, pattern := range patterns {
+		testkit.Eventually(r.t, "the bucket has "+pattern, func() bool {
+			files, err := filepath.Glob(filepath.Join(dir, pattern))
+			r.must(err)
+			return len(files) > 0
+		})
 	}
 }
 

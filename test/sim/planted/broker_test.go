@@ -52,6 +52,7 @@ var guaranteeTests = map[string][2]string{
 	"apply-lowers-replicas":        {"./cmd/mrctl/internal/apply", "TestApplyKeepsRaisedRecordReplicas"},
 	"end-offset-unconfirmed":       {"./router/broker", "TestEndOffsetNeedsConfirmedLeader"},
 	"mirror-tail-too-short":        {"./mirror/convert", "TestConvertComparesLast16Records"},
+	"outdated-copy-uploads":        {"./node", "TestOutdatedCopyKeepsBucketHistory"},
 	"producer-ids-reused":          {"./node", "TestRecoverySkipsFirstProducerIDs"},
 	"registry-import-no-wait":      {"./node", "TestImportOfReservedIDNeedsAllNodes"},
 	"truncated-tail-accepted":      {"./raftcore/store/disk", "TestOpenRejectsTruncatedNewestSegment"},

@@ -43,8 +43,9 @@ records with the backup and appends the missing records.
 
 --from-remote rebuilds tiered topics from the bucket of a lost cluster instead of from a
 backup. Give the location of that cluster's --remote-storage. mrctl only reads the
-bucket, and prints where each partition ends. Later records, committed offsets, queues,
-users and ACLs are not in the bucket, and need a backup.`
+bucket, and prints where each partition ends. ACLs, defaults and committed offsets come
+back too, and queues deliver every record again. Later records, passwords and quotas are
+not in the bucket, and need a backup.`
 
 // NewRestoreCommand returns the "mrctl restore" command.
 func NewRestoreCommand(o *cli.Options) *cobra.Command {
@@ -73,8 +74,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--as must not be empty"))
 			case f.Changed("rewind-consumers") && !f.Changed("until"):
 				return cli.UsageError(errors.New("--rewind-consumers requires --until"))
-			case fromRemote && (f.Changed("until") || f.Changed("users")):
-				return cli.UsageError(errors.New("--until and --users need a backup, not --from-remote"))
+			case fromRemote && f.Changed("until"):
+				return cli.UsageError(errors.New("--until needs a backup, not --from-remote"))
 			case skipDamaged && !fromRemote:
 				return cli.UsageError(errors.New("--skip-damaged requires --from-remote"))
 			case f.Changed("replicas") && r.Replicas == 0:

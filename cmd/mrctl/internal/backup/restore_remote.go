@@ -10,10 +10,10 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-const rebuiltTopicsNote = `Each partition ends where its records in the bucket end. Later records, committed
-offsets, queues, users, ACLs and topics without tiered storage are not in the bucket, and need a backup.
-Records and topics that were deleted in the old cluster's last seconds may have returned.
-The records count as newly stored, so their retention starts again.`
+const rebuiltTopicsNote = `Each partition ends where its records in the bucket end. Later records, passwords, quotas
+and topics without tiered storage are not in the bucket, and need a backup. Queues deliver
+every restored record again. Records and topics that were deleted in the old cluster's last
+seconds may have returned.`
 
 // printRebuiltPartitions prints the result of restore --from-remote.
 func printRebuiltPartitions(o *cli.Options, cmd *cobra.Command, restored []backup.Restored) error {
@@ -39,6 +39,8 @@ func printRebuiltPartitions(o *cli.Options, cmd *cobra.Command, restored []backu
 		}
 	}
 
+	printRestoredConsumerGroups(cmd.ErrOrStderr(), restored)
+	printRestoredQueues(cmd.ErrOrStderr(), restored)
 	fmt.Fprintln(cmd.ErrOrStderr(), rebuiltTopicsNote)
 	return o.PrintJSONOrText(cmd.OutOrStdout(), views, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITION\tSTART\tEND\tRECORDS")

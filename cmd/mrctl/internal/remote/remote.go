@@ -34,8 +34,9 @@ func newClaimCommand(o *cli.Options) *cobra.Command {
 		Long: `Make this cluster the owner of its bucket, so that it deletes expired objects again.
 
 A cluster stops deleting when another cluster with the same ID, such as a clone, has used
-the bucket. Stop that cluster permanently first: this one then deletes the objects that
-it does not need itself.
+the bucket. It also stops if it is itself an outdated copy, which the bucket is ahead of.
+Stop the other cluster permanently first. This cluster then replaces the other's history
+in the bucket with its own, and deletes the objects that it does not need itself.
 
 With --move, the cluster changes to the --remote-storage with which all nodes have been
 restarted. It first reads the end of every retained object there, and refuses an

@@ -42,8 +42,9 @@ func newVerifyCommand(o *cli.Options) *cobra.Command {
 		Use:   "verify TOPIC",
 		Short: "Read and check every object of a tiered topic",
 		Long: `Make the partition leaders read every object of a topic, and compare it with its
-checksums. This downloads all of the topic's remote records. --timeout applies to each
-step. The exit code is 10 if an object is missing or corrupt.
+checksums. They read the objects and index files as mrctl restore --from-remote does.
+This downloads all of the topic's remote records. --timeout applies to each step. The
+exit code is 10 if a file is missing or corrupt, or the bucket holds two histories.
 
 After a disaster recovery, the command also lists the earlier objects that the topic no
 longer uses. They can hold records that the recovery lost.`,
@@ -129,7 +130,8 @@ func (r *verifyReport) writeText(w io.Writer) {
 		for _, o := range r.Lost {
 			fmt.Fprintf(w, "%d\t%d-%d\t%s\n", o.Partition, o.FirstOffset, o.EndOffset-1, o.Problem)
 		}
-		fmt.Fprintln(w, "\nFor the remedy, run mrctl cluster health")
+		fmt.Fprintln(w, "\nFor the remedy for a lost object or a clone, run mrctl cluster health.\n"+
+			"Delete any other corrupt file: the cluster writes it again within an hour, if it needs it.")
 	}
 
 	if len(r.Unlisted) > 0 {
