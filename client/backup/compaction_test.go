@@ -413,7 +413,7 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 		{10*time.Minute + time.Second, "1:b=0 2:a=1", "", 0},
 		{45 * time.Minute, "1:b=0 2:a=1 3:c=0", "c/0=4", 1},
 		{55 * time.Minute, "2:a=1 6:c=2", "c/0=7", 0},
-		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=21", 0},
+		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=30", 0},
 	} {
 		to := newFixture(t)
 		var notes []string

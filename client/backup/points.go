@@ -140,6 +140,9 @@ func (p *Partition) withOffsetRange(start, end int64) Partition {
 		Horizon:       min(p.Horizon, end),
 		Generation:    p.Generation,
 	}
+	if end == p.End {
+		part.TrailingGap = p.TrailingGap
+	}
 
 	for _, s := range p.Segments {
 		if max(s.Start, start) < min(s.End, end) {

@@ -58,6 +58,9 @@ type RestoreOptions struct {
 	// NoSchemas restores the records without their schemas, and skips the topic _schemas unless Topics
 	// names it. It also accepts a target whose registry has other schemas under the records' IDs.
 	NoSchemas bool
+	// NoRecordTimes gives the records the time of the restore as their append time. Searches by that time,
+	// and retention, then count from the restore. The records' own timestamps are always kept.
+	NoRecordTimes bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
@@ -83,6 +86,8 @@ type Restored struct {
 	// WereThere is the number of backed-up records that were already in the topic, because an
 	// earlier restore had appended them.
 	WereThere int64
+	// WithLaterTimes is the number of those records whose append time is later than in the backup.
+	WithLaterTimes int64
 	// Renumbered lists the partitions whose offsets were shifted to start at 0 (see
 	// RestoreOptions.Renumber).
 	Renumbered []Renumbered
@@ -92,6 +97,8 @@ type Restored struct {
 	Queues []RestoredGroup
 	// Existed is true if an earlier restore had created the topic.
 	Existed bool
+
+	isMarked bool // whether the cluster knows that a restore created the topic
 }
 
 // Renumbered describes a partition whose offsets were shifted by RestoreOptions.Renumber.
@@ -179,6 +186,7 @@ type restoreRun struct {
 	*openedBackup
 	client  *client.Client
 	options RestoreOptions
+	times   timesPlan
 }
 
 func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
@@ -238,7 +246,10 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.restoreQueues(ctx, plan, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx, plan))
+	if err := r.restoreUsersAndACLs(ctx, plan); err != nil {
+		return restored, cancellationCause(ctx, err)
+	}
+	return restored, cancellationCause(ctx, r.finishRestore(ctx, plan, restored))
 }
 
 // validateNewTopicName validates RestoreOptions.As before any data is read.
@@ -342,13 +353,11 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		Compacting:   new(false),
 	}
 
-	// Ignore the second result, which reports whether the new partitions have leaders yet. The
-	// Producer that appends the records waits for the leaders itself.
-	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
+	id, err := r.createMarkedTopic(callCtx, t, topic)
 	if topic.Settings[topicsetting.RemoteStorageEnable] == "true" && errors.Is(err, client.InvalidArgument) {
 		cause := err
 		topic.Settings[topicsetting.RemoteStorageEnable] = "false"
-		if id, _, err = r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic); err == nil {
+		if id, err = r.createMarkedTopic(callCtx, t, topic); err == nil {
 			r.options.Note(fmt.Sprintf("topic %s is restored without tiered storage, so all its records stay on "+
 				"the nodes. The cluster rejected tiered storage with: %v", topic.Name, cause))
 		}

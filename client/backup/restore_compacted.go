@@ -12,24 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
-// fitOffsetRangesToRecords updates each partition's manifest entry to match the records that
-// verification found in its segment files:
-//
-//   - It recounts Partition.Gaps, the number of offsets without a record. The count in the manifest
-//     can be too low.
-//   - It lowers the end offset to just after the last record, because a restored partition must end
-//     with a record. It caps the committed offsets at the new end offset.
-func fitOffsetRangesToRecords(topics []*Topic, found map[*Partition]partitionRecordSummary) {
-	for _, t := range topics {
-		for i := range t.Partitions {
-			p := &t.Partitions[i]
-			p.End = found[p].endOffset
-			p.Gaps = p.End - p.Start - found[p].recordCount
-			p.Positions = capCommittedOffsets(p.Positions, p.End)
-		}
-	}
-}
-
 // capCommittedOffsets returns a copy of the given committed offsets, with each one capped at the
 // end offset.
 func capCommittedOffsets(positions []Position, end int64) []Position {

@@ -28,6 +28,10 @@ type existingRecordChecker struct {
 	// isLogAppendTime is true if backupRecordsToCompare come from a batch with the timestamp type
 	// LogAppendTime.
 	isLogAppendTime bool
+	// leaderEpoch is the leader epoch field of that batch, which holds its append time.
+	leaderEpoch int32
+	// laterTimeCount is the number of compared records whose append time is later than in the backup.
+	laterTimeCount int64
 }
 
 func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionReader) *existingRecordChecker {
@@ -54,6 +58,7 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 		Partition:    e.partition.Partition,
 		To:           client.End(),
 		RetryTimeout: timeout,
+		LogTimes:     true,
 	})
 	if err != nil {
 		return nil, err
@@ -65,14 +70,14 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	}
 
 	for {
-		rec, err := r.Next(ctx)
+		batch, err := r.NextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		if err := e.compareRecord(ctx, r, &rec); err != nil {
+		if err := e.compareBatch(ctx, r, batch); err != nil {
 			return nil, err
 		}
 	}
@@ -85,6 +90,29 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.offsetAmountToSubtract,
 		e.clusterEndOffset+e.offsetAmountToSubtract)
 	return e.backupRecordsToCompare, err
+}
+
+func (e *existingRecordChecker) compareBatch(ctx context.Context, r *client.Reader, batch []byte) error {
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if err != nil {
+		return err
+	}
+
+	records, err := decodeBatch(batch)
+	if err != nil {
+		return err
+	}
+
+	storedAt, _ := leaderAppendTime(info) // without a time, the result precedes every time in the backup
+	for i := range records {
+		if err := e.compareRecord(ctx, r, &records[i]); err != nil {
+			return err
+		}
+		if want, ok := client.StoredAt(e.leaderEpoch); ok && storedAt.After(want) {
+			e.laterTimeCount++
+		}
+	}
+	return nil
 }
 
 func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Reader, rec *client.Record) error {
@@ -135,7 +163,7 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			return err
 		}
 
-		e.isLogAppendTime = info.LogAppendTime
+		e.isLogAppendTime, e.leaderEpoch = info.LogAppendTime, info.LeaderEpoch
 		e.backupRecordsToCompare, err = decodeBatch(b)
 		if err != nil {
 			return err

@@ -21,6 +21,8 @@ type restorePlan struct {
 	targetTopics map[string]*multiraftv1.TopicSummary // the cluster's topics by name
 	targetQueues map[string]*multiraftv1.Queue        // the cluster's queues by name, if the backup has any
 
+	clusterVersion uint32 // 0 if the metadata leader runs release 0.6.0
+
 	schemas  schemacopy.Copy
 	access   accessPlan
 	defaults map[string]string // the cluster-wide defaults to set
@@ -36,6 +38,7 @@ func (r *restoreRun) plan(
 	checks := []func(context.Context, *restorePlan) error{
 		r.listTargetTopics,
 		r.planSchemas,
+		r.planRecordTimes,
 		r.checkTopicsCanBeCreated,
 		r.planAccess,
 		r.planDefaults,
@@ -83,9 +86,10 @@ func (r *restoreRun) listTargetTopics(ctx context.Context, p *restorePlan) error
 	ctx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
-	topics, err := r.client.ListTopicsFromLeader(ctx)
+	list, err := r.client.Restores().ListTopics(ctx)
+	p.clusterVersion = list.GetClusterVersion()
 	p.targetTopics = map[string]*multiraftv1.TopicSummary{}
-	for _, t := range topics {
+	for _, t := range list.GetTopics() {
 		p.targetTopics[t.GetName()] = t
 	}
 	return err

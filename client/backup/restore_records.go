@@ -1,15 +1,18 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/async"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -37,7 +40,6 @@ func (r *restoreRun) appendMissingRecords(
 }
 
 func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, largestBatch int) error {
-	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
@@ -46,6 +48,11 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	if err != nil {
 		return err
 	}
+
+	topic.isMarked = described.GetRestoreState() != multiraftv1.RestoreState_RESTORE_STATE_UNSPECIFIED
+	tracker := newAckTracker(topic, r.progress)
+	tracker.producerChoosesOffsets = topic.Topic.hasOffsetGaps() || r.keepsTimesOf(topic)
+	tracker.beforeFirstAppend = sync.OnceValue(func() error { return r.resumeTopic(ctx, topic) })
 
 	deliveryTimeout := r.options.Timeout
 	if deliveryTimeout > 0 && described.GetWasTiered() {
@@ -105,8 +112,15 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		}
 	}
 
-	err = errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
-	if err == nil && tracker.producerChoosesOffsets && topic.Records > 0 {
+	if err := tracker.checkAllRecordsAcked(); err != nil {
+		return err
+	}
+	if err := r.skipTrailingGaps(ctx, tracker.trailingGaps); err != nil {
+		return err
+	}
+
+	err = r.checkEndOffsets(ctx, tracker)
+	if err == nil && topic.Topic.hasOffsetGaps() && topic.Records > 0 {
 		err = r.checkOffsetGapsAreEmpty(ctx, topic)
 	}
 	return err
@@ -131,32 +145,6 @@ func (r *restoreRun) checkBatchFits(ctx context.Context, topic *Restored, larges
 	return nil
 }
 
-// checkEndOffsets checks that the restored partitions hold no extra records, by comparing their end
-// offsets with the backup. Extra records could come from another producer, or from a delayed append
-// of an interrupted restore.
-func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
-	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-
-	desc, err := r.client.Describe(callCtx, tracker.restoredTopic.As, true)
-	if err != nil {
-		return err
-	}
-
-	for _, p := range desc.GetPartitions() {
-		// A partition without a leader reports a high watermark of -1, so extra records in it go
-		// unnoticed. That is acceptable: the restored records themselves are known to be correct,
-		// because every batch was acknowledged at its expected offset.
-		if end := tracker.expectedEndOffsets[p.GetPartition()]; p.GetHighWatermark() > end {
-			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; "+
-				"stop other producers, delete the topic and restore again",
-				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
-		}
-	}
-
-	return nil
-}
-
 // restorePartitionRecords verifies the existing records of a partition and appends the rest.
 func (r *restoreRun) restorePartitionRecords(
 	ctx context.Context, p *client.Producer, tracker *ackTracker, topic *Restored, part *Partition,
@@ -170,21 +158,30 @@ func (r *restoreRun) restorePartitionRecords(
 		}
 
 		tracker.startPartition(e)
+		gap := client.TrailingGap{
+			TopicID:    topic.ID,
+			Partition:  part.Partition,
+			From:       e.clusterEndOffset,
+			To:         part.End - e.offsetAmountToSubtract,
+			AppendTime: r.appendTimeOf(topic, part, e.leaderEpoch),
+		}
+
 		// Merge small batches only up to half of the size limit, RecordBytesMax, which reflects the
 		// topic's max.message.bytes. A merged batch can be larger than its parts together, because
 		// the timestamp and offset deltas of its records take more bytes.
 		merger := &batchMerger{
-			bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2),
+			bytesMax:   min(mergedBatchBytesMax, p.RecordBytesMax()/2),
+			keepsTimes: r.keepsTimesOf(topic),
 			emitMergedBatch: func(b []byte) error {
 				info, err := recordbatch.ParseStoredHeader(b)
-				if err == nil {
-					recordbatch.SetBase(b, info.BaseOffset-e.offsetAmountToSubtract, info.LeaderEpoch)
-					b, err = toStandardSnappy(b)
+				if err := cmp.Or(err, tracker.beforeFirstAppend()); err != nil {
+					return err
 				}
-				if err == nil {
-					err = appendRestoredBatch(ctx, p, int(part.Partition), b)
-				}
-				return err
+
+				appendTime := r.appendTimeOf(topic, part, info.LeaderEpoch)
+				gap.From, gap.AppendTime = info.EndOffset()-e.offsetAmountToSubtract, appendTime
+				recordbatch.SetBase(b, info.BaseOffset-e.offsetAmountToSubtract, info.LeaderEpoch)
+				return appendRestoredBatch(ctx, p, int(part.Partition), b, appendTime)
 			},
 		}
 
@@ -193,12 +190,19 @@ func (r *restoreRun) restorePartitionRecords(
 			if err != nil {
 				return err
 			}
+
+			recordbatch.SetBase(b, rest[0].Offset, e.leaderEpoch)
 			if err := merger.emitMergedBatch(b); err != nil {
 				return err
 			}
 		}
 
-		return merger.mergeAll(ctx, src)
+		if err := merger.mergeAll(ctx, src); err != nil {
+			return err
+		}
+
+		tracker.addTrailingGap(gap)
+		return nil
 	}()
 	return closePartitionReader(src, err)
 }
@@ -214,11 +218,14 @@ func closePartitionReader(src *partitionReader, err error) error {
 // batchMerger merges consecutive small batches into larger ones. A batch is passed on unchanged if
 // it is compressed, has the timestamp type LogAppendTime, or has no neighbor to merge with.
 type batchMerger struct {
-	bytesMax          int // limit on the total size of the batches that are merged
+	bytesMax int // limit on the total size of the batches that are merged
+	// keepsTimes merges only batches that have the same append time.
+	keepsTimes        bool
 	emitMergedBatch   func(batch []byte) error
 	pendingBatches    [][]byte
 	pendingBytes      int
 	pendingBaseOffset int64 // base offset of the first pending batch
+	pendingEpoch      int32 // leader epoch field of the first pending batch, which holds its append time
 }
 
 func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) error {
@@ -237,14 +244,15 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 
 		staysUnchanged := info.Compression != 0 || info.LogAppendTime
 		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax ||
-			info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 {
+			info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 ||
+			merger.keepsTimes && info.LeaderEpoch != merger.pendingEpoch {
 			if err := merger.flush(); err != nil {
 				return err
 			}
 		}
 
 		if len(merger.pendingBatches) == 0 {
-			merger.pendingBaseOffset = info.BaseOffset
+			merger.pendingBaseOffset, merger.pendingEpoch = info.BaseOffset, info.LeaderEpoch
 		}
 
 		merger.pendingBatches = append(merger.pendingBatches, b)
@@ -281,6 +289,8 @@ func (merger *batchMerger) flush() error {
 	if err != nil {
 		return err
 	}
+
+	recordbatch.SetBase(joined, records[0].Offset, merger.pendingEpoch)
 	return merger.emitMergedBatch(joined)
 }
 
@@ -290,9 +300,11 @@ type ackTracker struct {
 	restoredTopic *Restored
 	progress      *Progress
 	cancelRestore context.CancelCauseFunc
-	// producerChoosesOffsets is true if the topic has offset gaps, as after compaction. The restore
-	// then sets each batch's offsets itself instead of letting the leader assign them.
+	// producerChoosesOffsets is true if the topic has offset gaps, as after compaction, or keeps its
+	// append times. The restore then sets each batch's offsets instead of letting the leader assign them.
 	producerChoosesOffsets bool
+	// beforeFirstAppend is called before every append, and acts only the first time.
+	beforeFirstAppend func() error
 
 	mu sync.Mutex
 	// expectedNextOffsets holds, for each partition, the offset at which the next batch should be
@@ -300,6 +312,7 @@ type ackTracker struct {
 	expectedNextOffsets     map[uint32]int64
 	expectedEndOffsets      map[uint32]int64
 	unackedCountByPartition map[uint32]int64
+	trailingGaps            []client.TrailingGap // to skip once all batches are acknowledged
 	err                     error
 }
 
@@ -308,7 +321,6 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 		restoredTopic:           topic,
 		progress:                progress,
 		cancelRestore:           func(error) {},
-		producerChoosesOffsets:  topic.Topic.hasOffsetGaps(),
 		expectedNextOffsets:     map[uint32]int64{},
 		expectedEndOffsets:      map[uint32]int64{},
 		unackedCountByPartition: map[uint32]int64{},
@@ -328,11 +340,22 @@ func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.expectedEndOffsets[partition] = e.partition.End - offsetShift
 	tracker.unackedCountByPartition[partition] = e.partition.Records() - e.alreadyRestoredRecordCount
 	tracker.restoredTopic.WereThere += e.alreadyRestoredRecordCount
+	tracker.restoredTopic.WithLaterTimes += e.laterTimeCount
 	if offsetShift > 0 {
 		tracker.restoredTopic.Renumbered = append(tracker.restoredTopic.Renumbered, Renumbered{partition, offsetShift})
 	}
 	if tracker.unackedCountByPartition[partition] == 0 {
 		tracker.progress.markPartitionDone()
+	}
+}
+
+// addTrailingGap saves g unless it is empty.
+func (tracker *ackTracker) addTrailingGap(g client.TrailingGap) {
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+
+	if g.From < g.To {
+		tracker.trailingGaps = append(tracker.trailingGaps, g)
 	}
 }
 
@@ -346,8 +369,7 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	case tracker.err != nil:
 		return
 	case errors.Is(a.Err, client.OffsetInUse):
-		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; "+
-			"stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
+		tracker.err = offsetsInUseError(a.Partition)
 	case a.Err != nil:
 		// Use %v instead of %w to hide client.OutcomeUnknown from errors.Is. An unknown outcome
 		// needs no special handling here, because a repeated restore skips the records that are
@@ -395,8 +417,13 @@ func (tracker *ackTracker) checkAllRecordsAcked() error {
 }
 
 // appendRestoredBatch waits for the result of a batch that the topic may reject for its size.
-func appendRestoredBatch(ctx context.Context, p *client.Producer, partition int, b []byte) error {
-	ticket, err := p.AppendBatch(ctx, partition, b)
+func appendRestoredBatch(ctx context.Context, p *client.Producer, partition int, b []byte, appendTime time.Time) error {
+	b, err := toStandardSnappy(b)
+	if err != nil {
+		return err
+	}
+
+	ticket, err := p.AppendBatchWithTime(ctx, partition, b, appendTime)
 	if err == nil && len(b) > p.RecordBytesMax() {
 		_, err = ticket.Wait(ctx)
 	}

@@ -205,6 +205,9 @@ func (r *restoreRun) appendSchemasAndRecords(ctx context.Context, restored []Res
 	if err := r.turnOnCompaction(ctx, restored[:1]); err != nil {
 		return err
 	}
+	if err := r.finishRestore(ctx, p, restored[:1]); err != nil {
+		return err
+	}
 
 	// The topic can lack schemas or IDs of a later time.
 	if err := r.copySchemas(ctx, &p.schemas); err != nil {

@@ -62,6 +62,10 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		return nil, nil, err
 	}
 
+	if err := u.findTrailingGaps(ctx, view); err != nil {
+		return nil, nil, err
+	}
+
 	if compacted := formatTruncatedList(sortedKeys(u.topicsTooCompactedToRestore)); compacted != "" && before == nil {
 		return nil, nil, a.restoreTimeCompactedError(ctx, t, compacted, u.isTopicSelected)
 	} else if compacted != "" {

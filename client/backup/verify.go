@@ -108,6 +108,8 @@ type partitionRecordSummary struct {
 	recordCount  int64
 	endOffset    int64 // offset after the last record, or the start offset if there is none
 	largestBatch int   // bytes, before or after decompression
+	// firstTimedEpoch is the leader epoch field of the first batch that has an append time, or 0.
+	firstTimedEpoch int32
 }
 
 // verifyTopics reads and checks all segments of the given topics.
@@ -182,6 +184,9 @@ func (a *openedBackup) verifyPartition(
 
 		found.recordCount = found.recordCount + int64(info.Count)
 		found.largestBatch = max(found.largestBatch, size)
+		if _, ok := leaderAppendTime(info); ok && found.firstTimedEpoch == 0 {
+			found.firstTimedEpoch = info.LeaderEpoch
+		}
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }

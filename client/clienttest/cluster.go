@@ -122,7 +122,7 @@ func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 		recordBytesMax:           4 << 20,
 		batchBytesMax:            messageBytesMax,
 		clusterID:                id,
-		clusterVersion:           clusterversion.Oldest,
+		clusterVersion:           clusterversion.CompleteCopies,
 	}
 
 	c.listen = listen

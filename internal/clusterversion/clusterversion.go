@@ -6,6 +6,9 @@ import "fmt"
 // raftcore.OldestRunningVersion, which the client's packages may not import.
 const Oldest = 11
 
+// CompleteCopies is the version of raftcore.FeatureCompleteCopies.
+const CompleteCopies = 12
+
 // Check returns an error that wraps reason if version is below [Oldest]. Callers pass
 // client.UpgradeIncomplete.
 func Check(version uint32, reason error) error {

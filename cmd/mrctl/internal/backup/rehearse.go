@@ -78,8 +78,9 @@ func newTrialRestoreCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 		Use:   "rehearse " + locationUsagePlaceholder + " [--until TIME]",
 		Short: "Test a backup by restoring it into a temporary local cluster",
 		Long: `Test a backup by restoring it into a temporary one-node cluster on this machine. mrctl
-compares all restored records and committed offsets with the backup, reports how long
-the restore took, and then removes the temporary cluster. No other cluster is contacted.
+compares all restored records, their times, the end offsets and the committed offsets with
+the backup, reports how long the restore took, and then removes the temporary cluster. No
+other cluster is contacted.
 
 The multiraftd binary must be in the same directory as mrctl or on the PATH. The
 temporary cluster needs as much free disk space as the size of the backup. Its data goes
@@ -236,6 +237,10 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
 			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored",
 				t.Topic.Name, t.WereThere, t.Topic.Records())
+		}
+		if t.WithLaterTimes > 0 {
+			return fmt.Errorf("test restore of topic %s gave %d records a later append time than the backup has",
+				t.Topic.Name, t.WithLaterTimes)
 		}
 
 		r.Topics = append(r.Topics, restoredTopicSummary{

@@ -159,6 +159,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&r.NoQueues, "no-queues", false, "do not restore queues")
 	f.BoolVar(&r.NoProtection, "no-protection", false,
 		"restore protected records without their deny ACLs, and even if anyone can read them in this cluster")
+	f.BoolVar(&r.NoRecordTimes, "no-record-times", false,
+		"store the records with the current time; retention and searches by time then count from the restore")
 	f.BoolVar(&r.NoDefaults, "no-defaults", false, "do not restore the cluster-wide defaults")
 	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; "+
 		"use this if the target cluster's version is too old to keep the original offsets")
