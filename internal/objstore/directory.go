@@ -247,7 +247,7 @@ func (d *Directory) List(dirPrefix string) (all []File, err error) {
 				if err != nil {
 					return err
 				}
-				all = append(all, File{name, info.ModTime()})
+				all = append(all, File{name, info.ModTime(), info.Size()})
 			}
 
 			if e.IsDir() {

@@ -30,6 +30,7 @@ type Store interface {
 type File struct {
 	Name     string
 	Modified time.Time
+	Bytes    int64
 }
 
 type progressKey struct{}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 )
@@ -24,6 +25,9 @@ type Config struct {
 	// AccessTier is Hot, Cool or Cold, for blobs of 128 KiB or more. Smaller blobs and those written by
 	// Swap get the account's default.
 	AccessTier string
+	// RetryTimeout is how long a request is repeated after temporary errors. With 0, it is repeated for
+	// a few seconds.
+	RetryTimeout time.Duration
 
 	// AccountKey is one of the storage account's access keys.
 	AccountKey string

@@ -42,6 +42,7 @@ type Container struct {
 	endpoint   string
 	accessTier *blob.AccessTier
 	clients    *clientSource
+	retrier    objstore.Retrier
 }
 
 var _ objstore.Store = (*Container)(nil)
@@ -80,7 +81,9 @@ func open(c Config, transport http.RoundTripper) (*Container, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Container{location: l, endpoint: endpoint, accessTier: tier, clients: clients}, nil
+
+	retrier := objstore.Retrier{Timeout: c.RetryTimeout, StatusOf: statusOf}
+	return &Container{location: l, endpoint: endpoint, accessTier: tier, clients: clients, retrier: retrier}, nil
 }
 
 // String returns the location as azure://ACCOUNT/CONTAINER/PATH.
@@ -110,8 +113,10 @@ func (c *Container) PutObject(ctx context.Context, name string, data []byte) err
 		options.Tier = c.accessTier
 	}
 
-	_, err := c.blob(name).Upload(ctx, uploadBody(ctx, data), options)
-	return c.explain(err)
+	return c.explain(c.retrier.Do(ctx, func() error {
+		_, err := c.blob(name).Upload(ctx, uploadBody(ctx, data), options)
+		return err
+	}))
 }
 
 // Put uploads a file, which becomes visible only when it is complete. It implements backup.Place.
@@ -134,19 +139,37 @@ func (c *Container) Put(ctx context.Context, name string, content io.Reader) err
 
 		// A random ID keeps concurrent uploads from mixing their blocks.
 		id := base64.StdEncoding.EncodeToString([]byte(rand.Text()))
-		if _, err := c.blob(name).StageBlock(ctx, id, uploadBody(ctx, block.Bytes()),
-			&blockblob.StageBlockOptions{TransactionalValidation: checksumOf(block.Bytes())}); err != nil {
+		err = c.retrier.Do(ctx, func() error {
+			_, err := c.blob(name).StageBlock(ctx, id, uploadBody(ctx, block.Bytes()),
+				&blockblob.StageBlockOptions{TransactionalValidation: checksumOf(block.Bytes())})
+			return err
+		})
+		if err != nil {
 			return c.explain(err)
 		}
 		blockIDs = append(blockIDs, id)
 	}
 
-	_, err := c.blob(name).CommitBlockList(ctx, blockIDs, &blockblob.CommitBlockListOptions{Tier: c.accessTier})
-	return c.explain(err)
+	return c.explain(c.retrier.Do(ctx, func() error {
+		_, err := c.blob(name).CommitBlockList(ctx, blockIDs, &blockblob.CommitBlockListOptions{Tier: c.accessTier})
+		return err
+	}))
 }
 
 // Swap replaces a file only if its content equals old. It implements backup.Swapper.
+//
+// If the response to a write is lost, the repeated write fails its condition. The content may
+// therefore have been stored even if the error is objstore.ErrChanged.
 func (c *Container) Swap(ctx context.Context, name string, old, content []byte) error {
+	err := c.retrier.Do(ctx, func() error { return c.swapOnce(ctx, name, old, content) })
+	if errors.Is(err, objstore.ErrChanged) ||
+		bloberror.HasCode(err, bloberror.ConditionNotMet, bloberror.BlobAlreadyExists, bloberror.BlobNotFound) {
+		return objstore.ErrChanged
+	}
+	return c.explain(err)
+}
+
+func (c *Container) swapOnce(ctx context.Context, name string, old, content []byte) error {
 	condition := &blob.ModifiedAccessConditions{IfNoneMatch: new(azcore.ETagAny)}
 	if old != nil {
 		etag, err := c.etagIfContentMatches(ctx, name, old)
@@ -160,31 +183,35 @@ func (c *Container) Swap(ctx context.Context, name string, old, content []byte) 
 		TransactionalValidation: checksumOf(content),
 		AccessConditions:        &blob.AccessConditions{ModifiedAccessConditions: condition},
 	})
-	if bloberror.HasCode(err, bloberror.ConditionNotMet, bloberror.BlobAlreadyExists) {
-		return objstore.ErrChanged
-	}
-	return c.explain(err)
+	return err
 }
 
 func (c *Container) etagIfContentMatches(ctx context.Context, name string, want []byte) (*azcore.ETag, error) {
 	resp, err := c.blob(name).DownloadStream(ctx, nil)
-	if bloberror.HasCode(err, bloberror.BlobNotFound) {
-		return nil, objstore.ErrChanged
-	}
 	if err != nil {
-		return nil, c.explain(err)
+		return nil, err
 	}
 
 	got, err := io.ReadAll(io.LimitReader(resp.Body, int64(len(want))+1))
 	if err = errors.Join(err, resp.Body.Close()); err == nil && !bytes.Equal(got, want) {
 		return nil, objstore.ErrChanged
 	}
-	return resp.ETag, c.explain(err)
+	return resp.ETag, err
+}
+
+func (c *Container) startDownload(
+	ctx context.Context, name string, options *blob.DownloadStreamOptions,
+) (resp blob.DownloadStreamResponse, err error) {
+	err = c.retrier.Do(ctx, func() (err error) {
+		resp, err = c.blob(name).DownloadStream(ctx, options)
+		return err
+	})
+	return resp, err
 }
 
 // Get opens a file and returns its size. An interrupted download resumes. It implements backup.Place.
 func (c *Container) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	resp, err := c.blob(name).DownloadStream(ctx, nil)
+	resp, err := c.startDownload(ctx, name, nil)
 	if err != nil {
 		return nil, 0, c.explain(err)
 	}
@@ -193,17 +220,25 @@ func (c *Container) Get(ctx context.Context, name string) (io.ReadCloser, int64,
 	}
 
 	body := resp.NewRetryReader(ctx, &blob.RetryReaderOptions{MaxRetries: requestRetriesMax})
-	return download{body, c}, *resp.ContentLength, nil
+	return download{body, c, ctx}, *resp.ContentLength, nil
 }
 
-// download explains the errors of the requests that resume it.
+// download repeats the requests that resume it, and explains their errors.
 type download struct {
 	io.ReadCloser
 	container *Container
+	ctx       context.Context
 }
 
-func (d download) Read(p []byte) (int, error) {
-	n, err := d.ReadCloser.Read(p)
+func (d download) Read(p []byte) (n int, err error) {
+	err = d.container.retrier.Do(d.ctx, func() (err error) {
+		// After an error, the SDK resumes at the position before the failed read.
+		n, err = d.ReadCloser.Read(p)
+		if err != nil && err != io.EOF {
+			n = 0
+		}
+		return err
+	})
 	if err == io.EOF { // a wrapped io.EOF is a broken connection
 		return n, err
 	}
@@ -217,7 +252,7 @@ func (c *Container) ReadRange(ctx context.Context, name string, offset, length i
 		return nil, fmt.Errorf("read %s: invalid range of %d bytes at offset %d", name, length, offset)
 	}
 
-	resp, err := c.blob(name).DownloadStream(ctx,
+	resp, err := c.startDownload(ctx, name,
 		&blob.DownloadStreamOptions{Range: blob.HTTPRange{Offset: offset, Count: length}})
 	if r, ok := errors.AsType[*azcore.ResponseError](err); ok &&
 		r.StatusCode == http.StatusRequestedRangeNotSatisfiable {
@@ -245,7 +280,10 @@ func (c *Container) ReadRange(ctx context.Context, name string, offset, length i
 
 // Remove deletes a blob, and succeeds if there is none.
 func (c *Container) Remove(ctx context.Context, name string) error {
-	_, err := c.blob(name).Delete(ctx, nil)
+	err := c.retrier.Do(ctx, func() error {
+		_, err := c.blob(name).Delete(ctx, nil)
+		return err
+	})
 	if err = c.explain(err); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -271,11 +309,16 @@ func (c *Container) ListPrefix(ctx context.Context, prefix string, each func(nam
 }
 
 func (c *Container) listFiles(ctx context.Context, prefix string, each func(objstore.File) error) error {
-	pager := c.clients.current().NewListBlobsFlatPager(&container.ListBlobsFlatOptions{
+	options := &container.ListBlobsFlatOptions{
 		Prefix: new(c.location.prefix + prefix), Include: container.ListBlobsInclude{Metadata: true},
-	})
-	for pager.More() {
-		page, err := pager.NextPage(ctx)
+	}
+
+	for hasMore := true; hasMore; hasMore = options.Marker != nil && *options.Marker != "" {
+		var page container.ListBlobsFlatResponse
+		err := c.retrier.Do(ctx, func() (err error) {
+			page, err = c.clients.current().NewListBlobsFlatPager(options).NextPage(ctx)
+			return err
+		})
 		if err != nil {
 			return c.explain(err)
 		}
@@ -292,10 +335,14 @@ func (c *Container) listFiles(ctx context.Context, prefix string, each func(objs
 			if item.Properties != nil && item.Properties.LastModified != nil {
 				file.Modified = *item.Properties.LastModified
 			}
+			if item.Properties != nil && item.Properties.ContentLength != nil {
+				file.Bytes = *item.Properties.ContentLength
+			}
 			if err := each(file); err != nil {
 				return err
 			}
 		}
+		options.Marker = page.NextMarker
 	}
 	return nil
 }

@@ -60,3 +60,11 @@ func (c *Container) adviceFor(code bloberror.Code) string {
 	}
 	return "the object store returned an error"
 }
+
+// statusOf returns the HTTP status of an error, or 0 if there was no response.
+func statusOf(err error) int {
+	if response, ok := errors.AsType[*azcore.ResponseError](err); ok {
+		return response.StatusCode
+	}
+	return 0
+}

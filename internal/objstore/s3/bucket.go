@@ -1,12 +1,10 @@
 package s3
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -23,9 +21,6 @@ import (
 )
 
 const (
-	// uploadPartBytes is the size of one part of a multipart upload. S3 allows 10,000 parts per
-	// upload. An upload holds two parts in memory.
-	uploadPartBytes = 8 << 20
 	// dialTimeout limits the time to connect to the object store. responseTimeout limits the wait
 	// for a response header.
 	dialTimeout     = 10 * time.Second
@@ -68,6 +63,9 @@ type Config struct {
 	// StorageClass is the class, such as STANDARD_IA, of objects of 128 KiB or more. Smaller objects
 	// and those written by Swap get the default class. Open rejects Amazon's archive classes.
 	StorageClass string
+	// RetryTimeout is how long a request is repeated after temporary errors. With 0, it is repeated for
+	// a few seconds.
+	RetryTimeout time.Duration
 }
 
 // Addressing selects whether the bucket name is part of a request's host name or of its path.
@@ -110,11 +108,15 @@ type Bucket struct {
 	bucketName string
 	keyPrefix  string // prefix of every object key; empty or ending in a slash
 	endpoint   string
-	// sendsMD5 is true if single-request uploads have a Content-MD5 header, and sendsMultipartMD5
-	// if multipart uploads do. S3 requires a checksum in a bucket with Object Lock retention.
-	sendsMD5, sendsMultipartMD5 bool
-	encryption                  encrypt.ServerSide // nil for the bucket's default
-	storageClass                string
+	// sendsMD5 is true if uploads have a Content-MD5 header. S3 requires a checksum in a bucket with
+	// Object Lock retention.
+	sendsMD5 bool
+	// streamsLargeUploads is true for Google Cloud Storage, to which the minio client sends a large
+	// upload in one request. Such an upload has no checksum, and cannot be repeated.
+	streamsLargeUploads bool
+	retrier             objstore.Retrier
+	encryption          encrypt.ServerSide // nil for the bucket's default
+	storageClass        string
 }
 
 var _ objstore.Store = (*Bucket)(nil)
@@ -183,13 +185,13 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	// DNS of a VPC endpoint does not cover.
 	client.SetS3EnableDualstack(strings.Contains(endpoint.Hostname(), "dualstack."))
 
-	// Omit Content-MD5 where it cannot work. S3 Express (directory) buckets do not support it. For
-	// Google Cloud Storage, the minio client streams a large upload in one request, so it cannot
-	// compute the checksum in advance.
-	sendsMD5 := !s3utils.IsS3ExpressBucket(name)
-	return &Bucket{s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String(),
-		sendsMD5: sendsMD5, sendsMultipartMD5: sendsMD5 && !s3utils.IsGoogleEndpoint(*endpoint),
-		encryption: encryption, storageClass: c.StorageClass}, nil
+	return &Bucket{
+		s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String(),
+		sendsMD5:            !s3utils.IsS3ExpressBucket(name), // directory buckets do not support the header
+		streamsLargeUploads: s3utils.IsGoogleEndpoint(*endpoint),
+		retrier:             objstore.Retrier{Timeout: c.RetryTimeout, StatusOf: statusOf},
+		encryption:          encryption, storageClass: c.StorageClass,
+	}, nil
 }
 
 // amazonRegionPattern excludes the other words that an endpoint can have in place of a region, such as
@@ -256,98 +258,11 @@ func (b *Bucket) String() string {
 	return strings.TrimSuffix("s3://"+b.bucketName+"/"+b.keyPrefix, "/")
 }
 
-// Put uploads a file. It implements backup.Place.
-func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
-	// Buffers the first upload part, which is the whole content of most backup files.
-	var first bytes.Buffer
-	n, err := io.CopyN(&first, content, uploadPartBytes)
-	options := b.uploadOptions(n)
-	options.Progress = uploadProgressReporter{ctx}
-
-	switch {
-	case errors.Is(err, io.EOF): // the content fits in one part
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n,
-			options)
-	case err == nil:
-		options.DisableMultipart, options.PartSize, options.SendContentMd5 = false, uploadPartBytes, b.sendsMultipartMD5
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1,
-			options)
-	}
-	return b.wrapErrorWithAdvice(err)
-}
-
-// Swap replaces a file only if its current content equals the parameter old. It implements
-// backup.Swapper with a conditional write. If the object store does not implement conditional
-// writes, Swap writes unconditionally.
-func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
-	options := b.uploadOptions(0) // the file is soon replaced, so it keeps the default storage class
-	options.Progress = uploadProgressReporter{ctx}
-
-	if old == nil {
-		options.SetMatchETagExcept("*")
-	} else if etag, err := b.etagIfContentMatches(ctx, name, old); err != nil {
-		return err
-	} else {
-		options.SetMatchETag(etag)
-	}
-
-	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(content),
-		int64(len(content)), options)
-	switch minio.ToErrorResponse(err).StatusCode {
-	case http.StatusPreconditionFailed, http.StatusConflict:
-		return objstore.ErrChanged
-	case http.StatusNotImplemented:
-		return b.Put(ctx, name, bytes.NewReader(content))
-	}
-
-	return b.wrapErrorWithAdvice(err)
-}
-
-// etagIfContentMatches returns the ETag of an object whose content equals want. If the content
-// differs, it returns objstore.ErrChanged.
-func (b *Bucket) etagIfContentMatches(ctx context.Context, name string, want []byte) (string, error) {
-	body, info, _, err := b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, minio.GetObjectOptions{})
-	if err != nil {
-		return "", b.wrapErrorWithAdvice(err)
-	}
-
-	got, err := io.ReadAll(io.LimitReader(body, int64(len(want))+1))
-	if err = errors.Join(err, body.Close()); err == nil && !bytes.Equal(got, want) {
-		err = objstore.ErrChanged
-	}
-	return info.ETag, err
-}
-
-// uploadProgressReporter marks the backup as making progress, so that a long upload does not hit
-// the backup's inactivity timeout. The minio client calls Read with the bytes that it has sent.
-type uploadProgressReporter struct{ ctx context.Context }
-
-func (m uploadProgressReporter) Read(p []byte) (int, error) {
-	objstore.ReportProgress(m.ctx)
-	return len(p), nil
-}
-
-// Get opens a file for download and returns its size. It implements backup.Place.
-func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	body, info, _, err := b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, minio.GetObjectOptions{})
-	if err != nil {
-		return nil, 0, b.wrapErrorWithAdvice(err)
-	}
-
-	return &resumableDownload{
-		ctx:             ctx,
-		bucket:          b,
-		objectKey:       b.keyPrefix + name,
-		etag:            info.ETag,
-		objectSizeBytes: info.Size,
-		body:            body,
-	}, info.Size, nil
-}
-
 // Remove deletes a file. It implements backup.Place.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	err := b.wrapErrorWithAdvice(b.s3Client.Client.RemoveObject(ctx, b.bucketName, b.keyPrefix+name,
-		minio.RemoveObjectOptions{}))
+	err := b.wrapErrorWithAdvice(b.retrier.Do(ctx, func() error {
+		return b.s3Client.Client.RemoveObject(ctx, b.bucketName, b.keyPrefix+name, minio.RemoveObjectOptions{})
+	}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -356,76 +271,13 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 
 // List lists all files under the key prefix. It implements backup.Place.
 func (b *Bucket) List(ctx context.Context) (all []objstore.File, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	for o := range b.s3Client.Client.ListObjects(ctx, b.bucketName, minio.ListObjectsOptions{
-		Prefix:    b.keyPrefix,
-		Recursive: true,
-	}) {
-		if o.Err != nil {
-			return nil, b.wrapErrorWithAdvice(o.Err)
-		}
+	err = b.listFiles(ctx, "", func(f objstore.File) error {
 		objstore.ReportProgress(ctx)
-		if name, isFile := b.fileNameOf(o.Key); isFile {
-			all = append(all, objstore.File{Name: name, Modified: o.LastModified})
-		}
-	}
-
-	return all, ctx.Err()
-}
-
-// resumableDownload reads an object. If the connection breaks, it resumes at the current position.
-type resumableDownload struct {
-	ctx                   context.Context
-	bucket                *Bucket
-	objectKey             string
-	etag                  string
-	readOffset            int64
-	objectSizeBytes       int64
-	body                  io.ReadCloser
-	reconnectsWithoutData int
-}
-
-func (d *resumableDownload) Read(p []byte) (int, error) {
-	for {
-		n, err := d.body.Read(p)
-		d.readOffset += int64(n)
-		if n > 0 {
-			d.reconnectsWithoutData = 0
-			if d.readOffset < d.objectSizeBytes {
-				return n, nil
-			}
-		}
-
-		if err == nil || d.readOffset >= d.objectSizeBytes || d.ctx.Err() != nil ||
-			d.reconnectsWithoutData == requestTriesMax {
-			return n, err
-		}
-
-		d.reconnectsWithoutData++
-		if err := d.reopenAtReadOffset(); err != nil {
-			return 0, err
-		}
-	}
-}
-
-func (d *resumableDownload) reopenAtReadOffset() error {
-	var o minio.GetObjectOptions
-	if err := errors.Join(o.SetRange(d.readOffset, d.objectSizeBytes-1), o.SetMatchETag(d.etag),
-		d.body.Close()); err != nil {
-		return err
-	}
-
-	body, _, _, err := d.bucket.s3Client.GetObject(d.ctx, d.bucket.bucketName, d.objectKey, o)
+		all = append(all, f)
+		return nil
+	})
 	if err != nil {
-		// Replace the closed body, so that resumableDownload.Close does not close it again.
-		d.body = io.NopCloser(strings.NewReader(""))
-		return d.bucket.wrapErrorWithAdvice(err)
+		return nil, err
 	}
-
-	d.body = body
-	return nil
+	return all, nil
 }
-
-func (d *resumableDownload) Close() error { return d.body.Close() }

@@ -150,6 +150,23 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 	}
 }
 
+// A caller treats io.ErrUnexpectedEOF as a truncated file, and may give up its records.
+func TestBrokenDownloadIsNoTruncatedFile(t *testing.T) {
+	b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("ETag", `"tag"`)
+		w.Header().Set("Last-Modified", "Thu, 24 Dec 2026 10:00:00 GMT")
+		w.Header().Set("Content-Length", "10")
+	})
+
+	r, _, err := b.Get(t.Context(), "x")
+	must(t, err)
+	defer r.Close()
+
+	if _, err := io.ReadAll(r); err == nil || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		t.Errorf("ReadAll() = %v, want an error that is no EOF", err)
+	}
+}
+
 func TestMissingObjectIsErrNotExist(t *testing.T) {
 	b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
@@ -172,7 +189,8 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 	}{
 		"create":          {nil, http.StatusOK, nil, "|*;"},
 		"replace":         {[]byte("old"), http.StatusOK, nil, `"v1"|;`},
-		"lost the race":   {[]byte("old"), http.StatusPreconditionFailed, objstore.ErrChanged, `"v1"|;`},
+		"lost the race":   {[]byte("old"), http.StatusConflict, objstore.ErrChanged, `"v1"|;`},
+		"needs bare ETag": {[]byte("old"), http.StatusPreconditionFailed, nil, `"v1"|;v1|;`},
 		"changed before":  {[]byte("older"), http.StatusOK, objstore.ErrChanged, ""},
 		"not implemented": {nil, http.StatusNotImplemented, nil, "|*;|;"},
 	} {
@@ -187,7 +205,7 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 
 			condition := r.Header.Get("If-Match") + "|" + r.Header.Get("If-None-Match")
 			writes <- condition + ";"
-			if condition != "|" {
+			if condition != "|" && condition != "v1|" {
 				w.WriteHeader(c.status)
 			}
 		})

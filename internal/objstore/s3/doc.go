@@ -9,6 +9,8 @@
 //	Remove  DeleteObject
 //	List    ListObjectsV2
 //
+// AbortUploads uses ListMultipartUploads and AbortMultipartUpload.
+//
 // A Bucket is also an objstore.Store, for tiered storage.
 //
 // Uploads have a Content-MD5 header, so that the object store rejects corrupt data.

@@ -99,3 +99,14 @@ func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 	}
 	return ""
 }
+
+// statusOf returns the HTTP status of an error, or 0 if there was no response. S3 reports some temporary
+// errors with a status that does not show it, such as 200 for a failure to complete a multipart upload.
+func statusOf(err error) int {
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	switch response.Code {
+	case "RequestTimeout", "SlowDown", "InternalError":
+		return http.StatusServiceUnavailable
+	}
+	return response.StatusCode
+}

@@ -1,7 +1,7 @@
 package s3
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,14 +11,16 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 // PutObject uploads an object in one request, so that a failure leaves no parts behind. With
 // ReadRange, ListPrefix, Remove and String, it implements objstore.Store.
 func (b *Bucket) PutObject(ctx context.Context, name string, data []byte) error {
-	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(data), int64(len(data)),
-		b.uploadOptions(int64(len(data))))
-	return b.wrapErrorWithAdvice(err)
+	return b.wrapErrorWithAdvice(b.retrier.Do(ctx, func() error {
+		return b.putOnce(ctx, name, data, b.uploadOptions(int64(len(data))))
+	}))
 }
 
 // ReadRange returns exactly length bytes of an object, from the given offset. The error matches
@@ -29,7 +31,13 @@ func (b *Bucket) ReadRange(ctx context.Context, name string, offset, length int6
 		return nil, err
 	}
 
-	body, info, header, err := b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, options)
+	var body io.ReadCloser
+	var info minio.ObjectInfo
+	var header http.Header
+	err := b.retrier.Do(ctx, func() (err error) {
+		body, info, header, err = b.s3Client.GetObject(ctx, b.bucketName, b.keyPrefix+name, options)
+		return err
+	})
 	if err != nil {
 		return nil, b.rangeError(err)
 	}
@@ -65,18 +73,44 @@ func (b *Bucket) rangeError(err error) error {
 // ListPrefix calls each with the name of every object under a prefix, until each returns an error.
 // It holds one page of the listing in memory.
 func (b *Bucket) ListPrefix(ctx context.Context, prefix string, each func(name string) error) error {
+	return b.listFiles(ctx, prefix, func(f objstore.File) error { return each(f.Name) })
+}
+
+// listFiles continues an interrupted listing after its last key.
+func (b *Bucket) listFiles(ctx context.Context, prefix string, each func(objstore.File) error) error {
 	options := minio.ListObjectsOptions{Prefix: b.keyPrefix + prefix, Recursive: true}
-	for o := range b.s3Client.Client.ListObjectsIter(ctx, b.bucketName, options) {
-		if o.Err != nil {
-			return b.wrapErrorWithAdvice(o.Err)
-		}
-		if name, isFile := b.fileNameOf(o.Key); isFile {
-			if err := each(name); err != nil {
-				return err
+	var isDone bool
+	var eachErr error
+
+	listRest := func() error {
+		resumedAfter := options.StartAfter
+		for o := range b.s3Client.Client.ListObjectsIter(ctx, b.bucketName, options) {
+			if o.Err != nil && options.StartAfter != resumedAfter && b.retrier.Timeout > 0 {
+				return nil // the listing has advanced, so the timeout starts again
+			}
+			if o.Err != nil {
+				return o.Err
+			}
+
+			options.StartAfter = o.Key
+			if name, isFile := b.fileNameOf(o.Key); isFile {
+				eachErr = each(objstore.File{Name: name, Modified: o.LastModified, Bytes: o.Size})
+			}
+			if eachErr != nil {
+				break
 			}
 		}
+
+		isDone = true
+		return nil
 	}
-	return ctx.Err()
+
+	for !isDone {
+		if err := b.retrier.Do(ctx, listRest); err != nil {
+			return b.wrapErrorWithAdvice(err)
+		}
+	}
+	return cmp.Or(eachErr, ctx.Err())
 }
 
 // fileNameOf returns false for the directory entries that some object stores include in a listing.
