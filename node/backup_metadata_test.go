@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A node without a metadata quorum cannot know all topics. The backup must succeed with a warning.
+// A node without a metadata quorum cannot know all topics. The backup needs an option, and warns.
 func TestBackupWarnsAboutStaleTopicList(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -25,6 +26,13 @@ func TestBackupWarnsAboutStaleTopicList(t *testing.T) {
 		wantWarning := func(c *client.Client, want bool) {
 			options := backup.Options{Dir: t.TempDir(), NoConsumers: true, NoUsers: true, Timeout: 10 * time.Second}
 			result, err := backup.Backup(ctx, c, options)
+			if errors.Is(err, backup.ErrRefused) != want {
+				t.Errorf("Backup() = %v, want a refusal = %t", err, want)
+			}
+			if want {
+				options.StaleMetadata = true
+				result, err = backup.Backup(ctx, c, options)
+			}
 			must(t, err)
 
 			warned := strings.Contains(strings.Join(result.Notes, " "), "metadata leader")

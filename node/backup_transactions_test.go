@@ -250,23 +250,55 @@ func TestBackupTxnChangedGroupsAndTopics(t *testing.T) {
 func TestBackupTxnTopicFilter(t *testing.T) {
 	withTransactionBackup(t, func(f *transactionBackupFixture) {
 		f.commitOffset("g", 1)
-		f.backUp()
-
 		commit := f.begin("slow", "out", 1)
+		f.wantOffsets("g=1", "in") // the open transaction is in a topic that the backup lacks
+
 		f.commitOffset("g", 2)
-		notes := f.wantOffsets("g=2", "in").Notes
-		if len(notes) != 1 || !strings.HasSuffix(notes[0], ": out") {
-			f.Errorf("Backup(in) warned %q, want a warning about the topic out", notes)
+		f.wantOffsets("g=0")
+
+		options := f.options
+		options.Topics = []string{"in"}
+		if _, err := backup.Backup(f.ctx, f.client, options); !errors.Is(err, backup.ErrRefused) {
+			f.Errorf("Backup(in) with an outdated copy of out = %v, want ErrRefused", err)
 		}
-
-		f.wantOffsets("g=1")
-
-		// The blocked topic must not freeze the offsets of runs that omit it.
-		f.wantOffsets("g=2", "in")
-		f.wantOffsets("g=1")
 
 		commit()
 		f.wantOffsets("g=2")
+	})
+}
+
+// A job can have written a record behind the open transaction, so it must run again after a restore.
+func TestBackupTxnHoldsQueuesBack(t *testing.T) {
+	withTransactionBackup(t, func(f *transactionBackupFixture) {
+		q := newJobQueue(f.T, f.client)
+		q.create(1, 1)
+		finishJobs := func(want ...string) {
+			q.produce(len(want))
+			q.wantJobs(want...)
+		}
+		wantRestoredJobs := func(want ...string) {
+			f.Helper()
+			c, _ := f.restore(time.Time{})
+			newJobQueue(f.T, c).wantJobs(want...)
+		}
+
+		commit := f.begin("first", "out", 1)
+		finishJobs("0#1")
+		if held := f.backUp().Holdback; held == nil || !slices.Equal(held.Queues, []string{"q"}) {
+			f.Errorf("Backup() held back %+v, want the queue q", held)
+		}
+		wantRestoredJobs("0#1")
+
+		// The state advances although some transaction is always open.
+		commit()
+		commit = f.begin("second", "out", 1)
+		finishJobs("1#1", "2#1")
+		f.backUp()
+		wantRestoredJobs("1#1", "2#1")
+
+		commit()
+		f.backUp()
+		wantRestoredJobs()
 	})
 }
 

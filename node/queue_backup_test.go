@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -262,6 +263,16 @@ func TestQueueBackupNeedsNoNewACLs(t *testing.T) {
 		options := backup.RestoreOptions{
 			Dir: logIn("backup", "read", "describe").backUp(backup.Options{NoUsers: true}),
 		}
+
+		// A backup must not silently omit a queue that its user may not describe.
+		must(t, root.CreateUser(root.ctx, "partial", "pw", client.Allow("partial", "describe", "cluster"),
+			client.Allow("partial", "read", "topic:*"), client.Allow("partial", "describe", "group:*"),
+			client.Deny("partial", "describe", "group:q")))
+		partial := openClient(t, client.Config{Addrs: clientAddrs(cluster), User: "partial", Password: "pw"})
+		if _, err := backup.Backup(root.ctx, partial, backup.Options{Dir: t.TempDir()}); !errors.Is(err, client.NotAllowed) {
+			t.Errorf("Backup() by a user who may not describe the queue = %v, want NOT_ALLOWED", err)
+		}
+
 		root.purgeTopic("jobs")
 		must(t, root.Queues().Delete(root.ctx, "q"))
 

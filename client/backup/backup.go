@@ -57,6 +57,9 @@ type Options struct {
 	NoSchemas bool
 	// NoUsers omits users, ACLs and quotas.
 	NoUsers bool
+	// StaleMetadata allows a backup while the metadata leader does not respond. It can then lack the
+	// newest topics, partitions and queues, including records that belong to its committed offsets.
+	StaleMetadata bool
 	// Timeout limits each request to the cluster, and the wait for open transactions. The backup
 	// also fails with [ErrStalled] if it makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration
@@ -88,7 +91,12 @@ type Result struct {
 type Amount struct{ Records, Bytes int64 }
 
 // Backup copies topics, committed offsets, users and ACLs from a cluster to a backup location. If
-// it fails, it removes the files that it wrote and leaves any existing backup unchanged.
+// it fails, any existing backup stays intact. It then removes the files that it wrote, unless the
+// location may still store the new manifest.
+//
+// If the existing backup lacks a file, Backup copies its records again. If that is impossible, it
+// still stores the new records, and returns the Result together with an error that matches
+// [ErrDamaged]. After any other error, the Result is nil.
 //
 // The error can match [ErrNotEmpty], [ErrOtherCluster], [ErrRetired], [ErrShorter], [ErrStalled],
 // [ErrChanged] or a [client.Reason].
@@ -111,36 +119,26 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 		options:          o,
 		destination:      t,
 		oldManifest:      old,
+		lostFiles:        fileProblems{},
 		progress:         o.Progress,
 		hasRestorePoints: o.Keep != 0 || old != nil && len(old.Points) > 0,
 	}
 
-	res, installed, err := b.backUpAndCommitManifest(ctx)
-	switch {
-	case err == nil:
-	case installed:
-		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably "+
-			"and could be lost in a crash: %w", t.displayName, err)
-	default:
-		switch discardErr := t.removeAllCreatedFiles(ctx); {
-		case discardErr == nil:
-			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.displayName)
-		case b.hasRestorePoints:
-			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this "+
-				"failed backup wrote", err)
-		default:
-			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w",
-				err, t.displayName, discardErr)
-		}
+	m, outcome, err := b.backUpAndCommitManifest(ctx)
+	if err != nil {
+		err = t.cleanUpAfter(ctx, outcome, err)
 	}
 
-	if unlockErr := t.unlock(installed); err == nil && unlockErr != nil {
+	if unlockErr := t.unlock(outcome != commitRefused); err == nil && unlockErr != nil {
 		err = fmt.Errorf("backup: %w", unlockErr)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return res, nil
+
+	err = b.checkNoFileLost(m)
+	m.dropUnreadPoints()
+	return &b.result, err
 }
 
 // backupRun holds the state of one call to Backup.
@@ -149,6 +147,8 @@ type backupRun struct {
 	options     Options
 	destination *backupDestination
 	oldManifest *Manifest
+	oldPoints   []Point // unlike oldManifest.Points, includes the latest points if they are damaged
+	lostFiles   fileProblems
 	progress    *Progress
 	result      Result
 	// Whether the state at each backup run is kept, so that it can be restored.
@@ -167,33 +167,32 @@ type backupRun struct {
 	history                offsetHistory
 }
 
-func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool, error) {
+func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Manifest, commitOutcome, error) {
 	m, err := b.copyClusterData(ctx)
 	if err != nil {
-		return nil, false, cancellationCause(ctx, err)
+		return nil, commitRefused, cancellationCause(ctx, err)
 	}
 
 	m.Ended = nowInWholeSeconds()
 	if !b.hasRestorePoints {
 		m.dropReplacedPartitionCopies()
 	} else if err := b.addRestorePoint(ctx, m); err != nil {
-		return nil, false, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
+		return nil, commitRefused, cancellationCause(ctx, err)
 	}
 
-	b.warnAboutQueueHoldback()
 	if b.oldManifest != nil && b.oldManifest.hasIndex() {
 		m.Unused = append(m.Unused, Unused{File: b.oldManifest.index.File, Since: m.Ended})
 	}
 
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
-	var installed bool
+	var outcome commitOutcome
 	err = b.destination.trackWriteIO(func() (err error) {
-		installed, err = b.storeManifest(ctx, m)
+		outcome, err = b.storeManifest(ctx, m)
 		return err
 	})
 	if err != nil {
-		return nil, installed, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
+		return nil, outcome, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
 	}
 
 	b.removeUnusedFiles(ctx, m, gone)
@@ -202,38 +201,39 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 		b.loadAllPoints(ctx, m)
 		b.result.Manifest = m
 	}
-	return &b.result, true, nil
+	return m, commitDone, nil
 }
 
-// storeManifest stores the files that describe the backup, and manifest.json last. maybeStored is
-// as for commitManifest.
-func (b *backupRun) storeManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
+// storeManifest stores the files that describe the backup, and manifest.json last.
+func (b *backupRun) storeManifest(ctx context.Context, m *Manifest) (commitOutcome, error) {
 	content, err := b.destination.storeIndex(ctx, m)
 	if err != nil {
-		return false, err
+		return commitRefused, err
 	}
 	if err := m.validate(); err != nil {
-		return false, fmt.Errorf("the new manifest failed validation: %w", err)
+		return commitRefused, fmt.Errorf("the new manifest failed validation: %w", err)
 	}
 	if err := b.storeHistory(ctx, m); err != nil {
-		return false, err
+		return commitRefused, err
 	}
-	return b.destination.commitManifest(ctx, content)
+	return b.destination.commitManifest(ctx, m, content)
 }
 
 // copyClusterData copies the cluster's data to the backup location and returns the new manifest,
 // without storing the manifest.
 func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
-	if err := b.destination.chooseSegmentSuffixes(b.hasRestorePoints || !b.destination.isLocked()); err != nil {
+	if err := b.findLostFiles(ctx); err != nil {
 		return nil, err
 	}
-
 	if err := b.loadLatestPoint(ctx); err != nil {
 		return nil, err
 	}
 
 	m, chosen, err := b.prepareManifestAndTopics(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.repairSegments(ctx, m); err != nil {
 		return nil, err
 	}
 	if err := b.mergeSegments(ctx, m); err != nil {
@@ -280,14 +280,14 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	}
 
 	expired = append(expired, b.destination.orphanedFiles(m)...)
-	expired = append(expired, b.obsoleteHistoryFiles(m)...)
+	expired = append(expired, b.obsoleteHistoryFiles()...)
 	err := b.destination.trackWriteIO(func() error {
 		var errs []error
 		for _, name := range expired {
 			errs = append(errs, b.destination.Remove(ctx, name))
 			Moving(ctx)
 		}
-		return errors.Join(errs...)
+		return errors.Join(append(errs, b.destination.abortAbandonedUploads(ctx))...)
 	})
 	if err != nil {
 		b.addWarning("unused backup files could not be removed: %v", err)
@@ -349,6 +349,11 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 
 	warnIfResponseNearLimit(b, topics, "the descriptions of the topics", "delete unused topics")
 	b.isTopicListStale = mayBeStale
+	if mayBeStale && !b.options.StaleMetadata {
+		return nil, nil, fmt.Errorf("backup: %w: the metadata leader did not list the topics, and another node's "+
+			"list can lack the newest topics, partitions and queues; run the backup again when mrctl cluster health "+
+			"passes, or pass --stale-metadata to give those up", ErrRefused)
+	}
 	if mayBeStale {
 		b.addWarning("the metadata leader did not list the topics, so the backup can lack new topics and " +
 			"partitions, including records that were committed with the stored offsets")
@@ -359,6 +364,10 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		chosen, err = b.chooseSchemasTopic(ctx, topics, chosen)
 	}
 	if err != nil {
+		return nil, nil, err
+	}
+
+	if err := b.checkUnselectedTopicsUnchanged(ctx, topics, chosen); err != nil {
 		return nil, nil, err
 	}
 
@@ -424,7 +433,7 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 
 	m.ID = b.oldManifest.ID
 	m.Topics = slices.Clone(b.oldManifest.Topics)
-	m.Points = b.oldManifest.Points
+	m.Points = b.oldPoints
 	m.Unused = slices.Clone(b.oldManifest.Unused)
 	for i := range m.Topics { // deep copy, so that the old manifest stays unchanged
 		m.Topics[i].Partitions = slices.Clone(m.Topics[i].Partitions)

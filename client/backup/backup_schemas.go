@@ -33,6 +33,10 @@ func (b *backupRun) chooseSchemasTopic(
 	}
 
 	i := slices.IndexFunc(listed, isSchemasTopic)
+	if i < 0 && b.isTopicListStale { // Options.StaleMetadata gives up the topics that are not listed
+		return chosen, nil
+	}
+
 	err := b.probeSchemasTopic(ctx)
 	switch {
 	case errors.Is(err, client.NotAllowed):

@@ -158,7 +158,7 @@ func TestBackupLocksDir(t *testing.T) {
 	r.must(err)
 	_, err = r.backupIncremental(dir)
 	wantError(t, err, errDirLocked)
-	r.must(errors.Join(f.removeAllCreatedFiles(r.ctx()), f.unlock(false)))
+	r.must(errors.Join(f.removeCreatedFiles(r.ctx(), func(string) bool { return true }), f.unlock(false)))
 	_, err = r.backupIncremental(dir)
 	r.must(err)
 	mustVerify(t, dir)

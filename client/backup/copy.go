@@ -21,6 +21,9 @@ type partitionCopyJob struct {
 	oldManifestEntry *Partition // the partition's manifest entry from the previous backup
 	newManifestEntry Partition  // the manifest entry including the new segments
 	logStartOffset   int64      // log start offset in the cluster; rewindOffsets can lower it
+	// lostEnd is the end of the last lost segment in the copy that the job extends. If the cluster has
+	// records below that offset, the new restore point needs a new full copy.
+	lostEnd int64
 	// disasterRecoveryNumber identifies the cluster's latest disaster recovery, as of the time when
 	// the records in oldManifestEntry were checked against the cluster. Recoveries are numbered in
 	// ascending order.
@@ -167,8 +170,8 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 		b.restorePointTopics = slices.Insert(b.restorePointTopics, at, t)
 	}
 
-	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)),
-		c.newManifestEntry.End)
+	intactFrom := max(c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End), c.lostEnd)
+	start := min(max(c.logStartOffset, intactFrom), c.newManifestEntry.End)
 	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
 	part.Segments = nil
 	part.Positions = c.newManifestEntry.Positions
@@ -218,6 +221,11 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup "+
 				"contains; keep this backup and start a new backup in another location (cause: %w)",
 				where, ErrShorter, err)
+		}
+
+		if errors.Is(err, ErrDamaged) {
+			return fmt.Errorf("backup of %s: cannot check whether a disaster recovery has removed backed-up records: "+
+				"%w; put that file back, or start a new backup in another location", where, err)
 		}
 
 		if !errors.Is(err, client.OffsetOutOfRange) {
@@ -272,10 +280,8 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 	defer r.Close()
 
 	destination := c.backupRun.destination
-	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentFileSuffix)
-	if part.Generation > 0 {
-		w.fileSuffix = destination.fullRecopyFileSuffix
-	}
+	hasUniqueNames := c.backupRun.hasRestorePoints || !destination.isLocked() || part.Generation > 0
+	w := newPartitionWriter(destination, c.topic.ID, part.Partition, hasUniqueNames)
 
 	if c.backupRun.hasRestorePoints {
 		// Retention may have deleted records since the previous restore point. Skip them instead of
@@ -288,6 +294,12 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 		// Start the next segment file at the offset where the previous one ended, even if that
 		// offset has no record. The segments' offset ranges then stay contiguous.
 		w.nextOffset = part.End
+	}
+
+	// Without restore points, a new full copy discards the records that only the backup still has.
+	c.lostEnd = 0
+	if c.backupRun.hasRestorePoints || c.topic.Compacting {
+		c.lostEnd = c.backupRun.lostEnd(&part)
 	}
 
 	watcher := newCompactionWatcher(c.topic, &part)
@@ -398,6 +410,9 @@ func (c *partitionCopyJob) copyBatches(
 		}
 		if err := watcher.checkCompactionProgress(r.Compaction(), copiedEnd); err != nil {
 			return err
+		}
+		if logStart, _ := r.Bounds(); logStart < c.lostEnd {
+			return errNeedsFullCopy
 		}
 		if isAtEnd {
 			return w.finish()

@@ -71,9 +71,9 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 		return err
 	})
 
-	if errors.Is(err, client.UnknownQueue) || errors.Is(err, client.UnknownTopic) {
-		b.addWarning("queue %q changed during the backup, which lacks its state in topic %s: %v",
-			q.GetGroup(), t.GetName(), err)
+	isUnknown := errors.Is(err, client.UnknownQueue) || errors.Is(err, client.UnknownTopic)
+	if isUnknown && b.hasLeftTopic(ctx, q.GetGroup(), t.GetTopicId()) {
+		b.addWarning("queue %q stopped reading topic %s during the backup", q.GetGroup(), t.GetName())
 		return nil
 	}
 	if err != nil {
@@ -88,9 +88,15 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 	return nil
 }
 
-func (b *backupRun) warnAboutQueueHoldback() {
-	if b.result.Holdback != nil && len(b.queuesByTopic) > 0 {
-		b.addWarning("queues are not held back, so a job can be stored as finished although an open transaction " +
-			"kept its output out of the backup")
-	}
+// hasLeftTopic confirms that a queue no longer reads a topic. An error alone is not enough, because it
+// may come from a node with stale metadata.
+func (b *backupRun) hasLeftTopic(ctx context.Context, queue string, topicID uint64) bool {
+	ctx, cancel := withTimeout(ctx, b.options.Timeout)
+	defer cancel()
+
+	queues, err := b.client.Queues().List(ctx)
+	return err == nil && !slices.ContainsFunc(queues, func(q *multiraftv1.Queue) bool {
+		return q.GetGroup() == queue &&
+			slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == topicID })
+	})
 }

@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/internal/usertext"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // Holdback describes the data that a backup lacks because transactions were open.
@@ -20,6 +23,8 @@ type Holdback struct {
 	// GroupsAtStart lists the Groups that are stored at the start of a partition, because no
 	// earlier run has a usable offset for them.
 	GroupsAtStart []string `json:"consumer_groups_at_start,omitempty"`
+	// Queues lists the queues whose delivery state in the backup is older than in the cluster.
+	Queues []string `json:"queues,omitempty"`
 }
 
 // BlockedPartition is a partition whose offsets [End, HighWatermark) could not be copied, because
@@ -63,6 +68,10 @@ func (h *Holdback) Warnings() []string {
 		warnings = append(warnings, "the backup has no committed offset that matches its records for these consumer "+
 			"groups, so after a restore they read some or all partitions from the start: "+formatNames(h.GroupsAtStart))
 	}
+	if len(h.Queues) > 0 {
+		warnings = append(warnings, "to match its records, the backup has an earlier delivery state of these queues, "+
+			"so they deliver finished jobs again after a restore: "+formatNames(h.Queues))
+	}
 
 	return warnings
 }
@@ -77,22 +86,21 @@ func formatNames(names []string) string {
 	return formatTruncatedList(printable)
 }
 
-// holdBackOffsets chooses the committed offsets that match the copied records, and updates
-// b.history. It ignores the topics in deleted.
+// holdBackOffsets chooses the committed offsets and the delivery state that match the copied
+// records, and updates b.history. It ignores the topics in deleted.
 //
 // Committed transactions can lie behind an open one, and the cluster does not record which consumer
-// groups they belonged to. One blocked partition therefore holds back all consumer groups.
+// groups they belonged to. One blocked partition therefore holds back all consumer groups and
+// queues.
 func (b *backupRun) holdBackOffsets(m *Manifest, copies []partitionCopyJob, deleted map[uint64]string) {
 	blocked := b.findBlockedPartitions(copies, deleted)
 	current := offsetCheckpoint{Began: m.Began, Blocked: blocked, UnselectedTopics: b.unselectedTopics}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
 			key := topicPartition{t.ID, p.Partition}
-			current.addOffsets(key, b.committedOffsets.offsetsByPartition[key])
+			current.addOffsets(key, b.committedOffsets.offsetsByPartition[key], b.queuesByTopic[t.ID])
 		}
 	}
-
-	b.warnAboutUnselectedTopics(&current)
 
 	usable := b.history.advance(current)
 	if len(blocked) == 0 {
@@ -106,12 +114,15 @@ func (b *backupRun) holdBackOffsets(m *Manifest, copies []partitionCopyJob, dele
 	for i := range copies {
 		c := &copies[i]
 		if deleted[c.topic.ID] == "" {
-			c.rewindOffsets(held, earlier[c.key()], previous.partitionByKey(c.key()).Start)
+			start := previous.partitionByKey(c.key()).Start
+			c.rewindOffsets(held, earlier[c.key()].Positions, start)
+			c.rewindQueues(held, earlier[c.key()].Queues, start)
 		}
 	}
 
 	held.Groups = slices.Compact(slices.Sorted(slices.Values(held.Groups)))
 	held.GroupsAtStart = slices.Compact(slices.Sorted(slices.Values(held.GroupsAtStart)))
+	held.Queues = slices.Compact(slices.Sorted(slices.Values(held.Queues)))
 	b.history.Holdback = held
 	b.result.Holdback = held
 	b.result.Notes = append(b.result.Notes, held.Warnings()...)
@@ -165,20 +176,52 @@ func earlierPosition(current Position, earlier []Position, start int64) (_ Posit
 	return Position{Group: current.Group, Offset: min(start, current.Offset)}, false
 }
 
-// warnAboutUnselectedTopics warns if the run stores new offsets beside older copies of other
-// topics.
-func (b *backupRun) warnAboutUnselectedTopics(current *offsetCheckpoint) {
-	var names []string
-	for _, t := range b.previousRun().Topics {
-		if slices.Contains(b.unselectedTopics, t.ID) {
-			names = append(names, t.Name)
+// checkUnselectedTopicsUnchanged refuses a run that would store new offsets beside an outdated copy of
+// another topic. The consumers of the chosen topics may have written the records that this copy lacks.
+// Call it after reading the committed offsets and the queues.
+func (b *backupRun) checkUnselectedTopicsUnchanged(ctx context.Context, all, chosen []*multiraftv1.TopicSummary) error {
+	if len(b.unselectedTopics) == 0 || b.oldManifest == nil || !slices.ContainsFunc(chosen, b.hasConsumers) {
+		return nil
+	}
+
+	previous := b.previousRun()
+	var outdated []string
+	for _, t := range all {
+		_, isBackedUp := previous.topicByID(t.GetTopicId())
+		if !isBackedUp || isSchemasTopic(t) || slices.Contains(chosen, t) {
+			continue
+		}
+
+		partitions, err := b.describePartitions(ctx, t)
+		if err != nil {
+			return fmt.Errorf("backup: read the end offsets of topic %s: %w", t.GetName(), err)
+		}
+		if slices.ContainsFunc(partitions, func(p *multiraftv1.PartitionInfo) bool {
+			saved := b.oldManifest.partitionByKey(topicPartition{t.GetTopicId(), p.GetPartition()})
+			return p.GetHighWatermark() > saved.End+saved.TrailingGap
+		}) {
+			outdated = append(outdated, t.GetName())
 		}
 	}
 
-	if len(names) > 0 && len(current.Offsets) > 0 {
-		b.addWarning("these topics were not selected, so the backup can lack records that consumers wrote to them "+
-			"before committing the new offsets: %s", formatTruncatedList(names))
+	if len(outdated) == 0 {
+		return nil
 	}
+	return fmt.Errorf("backup: %w", &copyplan.Obstacle{
+		Kind: copyplan.Consumers,
+		Problem: "consumers could skip input after a restore, because the backup would have their new offsets, " +
+			"but not the new records of these unselected topics: " + formatTruncatedList(outdated),
+		Remedy: "add those topics with --topic, or use another location",
+	})
+}
+
+func (b *backupRun) hasConsumers(t *multiraftv1.TopicSummary) bool {
+	for p := range t.GetPartitions() {
+		if len(b.committedOffsets.offsetsByPartition[topicPartition{t.GetTopicId(), p}]) > 0 {
+			return true
+		}
+	}
+	return len(b.queuesByTopic[t.GetTopicId()]) > 0
 }
 
 // previousRun returns the state at the previous run, which is empty for a new backup.

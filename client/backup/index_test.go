@@ -359,10 +359,8 @@ func TestIndexConcurrentRunFails(t *testing.T) {
 
 	other := sync.OnceFunc(func() { r.backupWithRestorePoints(p, 3) })
 	_, err := r.tryBackupWithRestorePoints(&concurrentBackupLocation{p, other}, 3)
-	wantError(t, err, ErrChanged, "is unchanged")
-	if got, want := len(p.files), 1+len(mustVerifyLocation(t, p).listedFiles()); got != want {
-		t.Errorf("backup has %d files, want %d", got, want)
-	}
+	wantError(t, err, ErrChanged, "that backup is intact")
+	mustVerifyLocation(t, p)
 }
 
 // lostResponseLocation stores the manifest, lets another run continue it, and then fails.

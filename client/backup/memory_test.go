@@ -92,7 +92,7 @@ func (m *inMemoryBackupLocation) List(context.Context) (all []File, err error) {
 		if m.fileAge != nil {
 			modified = modified.Add(-m.fileAge(name))
 		}
-		all = append(all, File{Name: name, Modified: modified})
+		all = append(all, File{Name: name, Modified: modified, Bytes: int64(len(m.files[name]))})
 	}
 
 	return all, nil

@@ -51,8 +51,9 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		for j := range t.Partitions {
-			if countSegmentsToMerge(t.Partitions[j].Segments) > 0 {
-				todo = append(todo, job{t, &t.Partitions[j]})
+			p := &t.Partitions[j]
+			if n := countSegmentsToMerge(p.Segments); n > 0 && b.lostEnd(p) <= p.Segments[len(p.Segments)-n].Start {
+				todo = append(todo, job{t, p})
 			}
 		}
 	}
@@ -106,7 +107,7 @@ func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partit
 		nextOffset:  last.Start,
 	}
 
-	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)
+	w := newPartitionWriter(b.destination, t.ID, p.Partition, true)
 	w.nextOffset = last.Start
 	for {
 		batch, info, err := src.nextBatch(ctx)

@@ -26,7 +26,8 @@ type offsetHistory struct {
 	Checkpoints []offsetCheckpoint `json:"checkpoints"` // oldest first
 }
 
-// offsetCheckpoint holds the committed offsets that one run read, and the records that it lacked.
+// offsetCheckpoint holds the committed offsets and the delivery state that one run read, and the
+// records that it lacked.
 type offsetCheckpoint struct {
 	Began   time.Time          `json:"began"`
 	Offsets []partitionOffsets `json:"offsets,omitempty"`
@@ -36,23 +37,26 @@ type offsetCheckpoint struct {
 }
 
 type partitionOffsets struct {
-	TopicID   uint64     `json:"topic_id"`
-	Partition uint32     `json:"partition"`
-	Positions []Position `json:"positions"`
+	TopicID   uint64       `json:"topic_id"`
+	Partition uint32       `json:"partition"`
+	Positions []Position   `json:"positions"`
+	Queues    []queueState `json:"queues,omitempty"`
 }
 
-func (c *offsetCheckpoint) addOffsets(key topicPartition, positions []Position) {
-	if len(positions) > 0 {
-		c.Offsets = append(c.Offsets, partitionOffsets{key.topicID, key.partition, slices.Clone(positions)})
+// addOffsets adds the committed offsets of a partition, and its state in the queues of its topic.
+func (c *offsetCheckpoint) addOffsets(key topicPartition, positions []Position, queues []Queue) {
+	states := queueStates(queues, key.partition)
+	if len(positions)+len(states) > 0 {
+		c.Offsets = append(c.Offsets, partitionOffsets{key.topicID, key.partition, slices.Clone(positions), states})
 	}
 }
 
-// offsetsByPartition returns the offsets of each partition, sorted by consumer group.
-func (c *offsetCheckpoint) offsetsByPartition() map[topicPartition][]Position {
-	all := map[topicPartition][]Position{}
+// offsetsByPartition returns the entry of each partition, with its offsets sorted by consumer group.
+func (c *offsetCheckpoint) offsetsByPartition() map[topicPartition]partitionOffsets {
+	all := map[topicPartition]partitionOffsets{}
 	for _, p := range c.Offsets {
 		slices.SortFunc(p.Positions, compareGroups)
-		all[topicPartition{p.TopicID, p.Partition}] = p.Positions
+		all[topicPartition{p.TopicID, p.Partition}] = p
 	}
 
 	return all

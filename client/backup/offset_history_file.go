@@ -33,7 +33,8 @@ type historyLine struct {
 
 // needsFile reports whether the next run needs more than the manifest m.
 func (h *offsetHistory) needsFile(m *Manifest) bool {
-	return h.Holdback != nil || slices.ContainsFunc(h.Checkpoints, isPartial) && len(m.Latest().ConsumerGroups()) > 0
+	return h.Holdback != nil || slices.ContainsFunc(h.Checkpoints, isPartial) &&
+		len(m.Latest().ConsumerGroups())+len(m.Latest().QueueNames()) > 0
 }
 
 func historyName(m *Manifest) string {
@@ -93,7 +94,7 @@ func historyFromManifest(m *Manifest) offsetHistory {
 	c := offsetCheckpoint{Began: m.Began}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			c.addOffsets(topicPartition{t.ID, p.Partition}, p.Positions)
+			c.addOffsets(topicPartition{t.ID, p.Partition}, p.Positions, t.Queues)
 		}
 	}
 
@@ -191,10 +192,11 @@ func (b *backupRun) storeHistory(ctx context.Context, m *Manifest) error {
 	return err
 }
 
-// obsoleteHistoryFiles returns the history files that the stored manifest m has superseded.
-func (b *backupRun) obsoleteHistoryFiles(m *Manifest) (names []string) {
+// obsoleteHistoryFiles returns the history file of the previous manifest, if it has one. Any other
+// history file may belong to a manifest that has yet to arrive, so orphanedFiles removes it later.
+func (b *backupRun) obsoleteHistoryFiles() (names []string) {
 	for _, f := range b.destination.existingFiles {
-		if historyNamePattern.MatchString(f.Name) && (f.Name != historyName(m) || !b.history.needsFile(m)) {
+		if b.oldManifest != nil && f.Name == historyName(b.oldManifest) {
 			names = append(names, f.Name)
 		}
 	}

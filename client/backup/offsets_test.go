@@ -207,23 +207,19 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	r.appendBatches("a", 0, 10)
-	r.appendBatches("b", 0, 10)
 	r.commitOffset("g", "a", 0, 320)
-	r.commitOffset("g", "b", 0, 25)
+	r.commitOffset("g", "b", 0, 15)
 
-	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"a"}, Incremental: true})
+	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"a"}, Incremental: true})
 	r.must(err)
 	r.cluster.DeleteTopic("a")
-	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were not selected") {
-		t.Errorf("incremental Backup() notes = %q, want one about the unselected topic", res.Notes)
-	}
 
 	// Check the backed-up committed offsets of topics "a" and "b" twice:
 	//
 	//  1. After the backup above. It selected only "a", so only the offset in "a" has changed.
 	//  2. After the backup of all topics at the end of the loop body. It updates the offset in "b",
 	//     and keeps the offset in the deleted topic "a".
-	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
+	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 15}} {
 		m := mustVerify(t, dir)
 		a := m.Topics[0].Partitions[0].Positions
 		b := m.Topics[1].Partitions[0].Positions
@@ -233,4 +229,20 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 		_, err = r.backupIncremental(dir)
 		r.must(err)
 	}
+}
+
+// The consumers of "a" may have written the new records of "b".
+func TestBackupRefusesOffsetsAheadOfOutput(t *testing.T) {
+	r, dir := newFixtureWithRecords(t), newBackupDir(t)
+	r.mustBackUp(dir)
+	r.appendBatches("b", 0, 1)
+	r.commitOffset("g", "a", 0, 5)
+
+	o := Options{Dir: dir, Topics: []string{"a"}, Incremental: true}
+	_, err := Backup(r.ctx(), r.client, o)
+	wantError(t, err, ErrRefused, "unselected topics: b", "--no-consumers", "is unchanged")
+
+	o.NoConsumers = true
+	_, err = Backup(r.ctx(), r.client, o)
+	r.must(err)
 }

@@ -22,7 +22,7 @@ type Place interface {
 	Get(ctx context.Context, name string) (content io.ReadCloser, size int64, err error)
 	// Remove deletes a file. Removing a file that does not exist is not an error.
 	Remove(ctx context.Context, name string) error
-	// List lists all files.
+	// List lists all files. A backup run opens each file whose File.Bytes differs from the manifest.
 	List(ctx context.Context) ([]File, error)
 	// String returns the name of the location for use in messages.
 	String() string
@@ -34,7 +34,8 @@ type Place interface {
 type Swapper interface {
 	// Swap replaces the named file with content, but only if the file's current bytes equal the
 	// parameter old. A nil old means that the file must not exist. If the condition does not hold,
-	// Swap returns [ErrChanged].
+	// Swap returns [ErrChanged]. After any error, the content may have been stored or may still be.
+	// Content that Get returns after a Swap must be durable.
 	Swap(ctx context.Context, name string, old, content []byte) error
 }
 

@@ -58,7 +58,8 @@ func lowestStarts(points []Point) map[partitionCopyID]int64 {
 	return lowest
 }
 
-// storePoint writes the file of points[i]. The preceding point, if any, must have been read.
+// storePoint writes the file of points[i]. If the preceding point is unread, NewStarts lists more
+// partitions than necessary.
 func (t *backupDestination) storePoint(ctx context.Context, points []Point, i int) error {
 	p := &points[i]
 	ref, err := t.writeStateFile(ctx, pointPrefix, &state{topics: p.Topics, access: p.Access, defaults: p.Defaults})
@@ -131,22 +132,37 @@ func (m *Manifest) dropUnreadPoints() {
 	m.Points = slices.DeleteFunc(m.Points, func(p Point) bool { return p.isUnread })
 }
 
-// loadLatestPoint reads the restore point that the run continues.
+// loadLatestPoint reads the restore point that the run continues: the latest one that is intact. It
+// becomes the last point of b.oldManifest.
 func (b *backupRun) loadLatestPoint(ctx context.Context) error {
 	old := b.oldManifest
 	if old == nil || len(old.Points) == 0 {
 		return nil
 	}
 
-	err := old.loadPoint(ctx, b.destination.Place, len(old.Points)-1)
-	if errors.Is(err, ErrDamaged) {
-		return fmt.Errorf("backup: read the latest restore point: %w; put that file back, or keep this backup for "+
-			"its earlier restore points and start a new backup in another location", err)
+	b.oldPoints = old.Points
+	for i := range slices.Backward(old.Points) {
+		isLoaded, err := b.loadPointIfIntact(ctx, old, i)
+		if isLoaded || err != nil {
+			old.Points = old.Points[:i+1]
+			return err
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("backup: read the latest restore point: %w", err)
-	}
+
+	old.Points = []Point{{}}
 	return nil
+}
+
+// loadPointIfIntact is like m.loadPoint, but adds a damaged file to b.lostFiles instead of failing.
+func (b *backupRun) loadPointIfIntact(ctx context.Context, m *Manifest, i int) (isLoaded bool, err error) {
+	err = m.loadPoint(ctx, b.destination.Place, i)
+	switch {
+	case errors.Is(err, ErrDamaged):
+		b.lostFiles[m.Points[i].file.File] = err
+	case err != nil:
+		return false, fmt.Errorf("backup: read the restore point of %s: %w", m.Points[i].Ended.Format(time.RFC3339), err)
+	}
+	return err == nil, nil
 }
 
 // loadAllPoints completes the stored manifest m for Result.Manifest. The backup has succeeded by
@@ -158,5 +174,4 @@ func (b *backupRun) loadAllPoints(ctx context.Context, m *Manifest) {
 				m.Points[i].Ended.Format(time.RFC3339), err)
 		}
 	}
-	m.dropUnreadPoints()
 }

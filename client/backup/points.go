@@ -3,8 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -201,12 +199,9 @@ func (b *backupRun) addRestorePoint(ctx context.Context, m *Manifest) error {
 	if keep := b.options.Keep; keep > 0 && len(m.Points) > keep {
 		m.dropOldestPoints(len(m.Points) - keep)
 
-		err := m.loadPoint(ctx, b.destination.Place, 0)
-		if errors.Is(err, ErrDamaged) {
-			// The next run drops this point, so it must not stop all further backups.
-			b.addWarning("old records stay in the backup, because its oldest restore point is unreadable: %v", err)
-		} else if err != nil {
-			return fmt.Errorf("read the oldest restore point: %w", err)
+		// If the oldest point is damaged, the segments stay until a later run drops it.
+		if _, err := b.loadPointIfIntact(ctx, m, 0); err != nil {
+			return err
 		}
 	}
 

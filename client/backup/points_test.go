@@ -223,8 +223,8 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	for name, away := range map[string]func(op, name string) bool{
-		"a segment":    func(op, name string) bool { return op == "put" && strings.HasPrefix(name, "topic-2/") },
-		"the manifest": func(op, name string) bool { return op == "put" && name == manifestName },
+		"a segment": func(op, name string) bool { return op == "put" && strings.HasPrefix(name, "topic-2/") },
+		"the index": func(op, name string) bool { return op == "put" && strings.HasPrefix(name, indexPrefix) },
 		"the last look": func() func(op, name string) bool {
 			looks := 0
 			return func(op, name string) bool {

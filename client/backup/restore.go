@@ -61,6 +61,10 @@ type RestoreOptions struct {
 	// NoRecordTimes gives the records the time of the restore as their append time. Searches by that time,
 	// and retention, then count from the restore. The records' own timestamps are always kept.
 	NoRecordTimes bool
+	// SkipDamaged leaves a gap for the records that are missing or corrupt, and passes each gap to Note.
+	// It also skips unreadable restore points. Otherwise the restore fails with [ErrDamaged] before it
+	// creates anything.
+	SkipDamaged bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
@@ -128,10 +132,12 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	}
 
 	r.warnAboutHoldback(ctx)
-	if err := r.selectStateToRestore(ctx); err != nil {
-		return nil, fmt.Errorf("restore: %w", err)
+	if err := r.selectIntactState(ctx); err != nil {
+		return nil, r.adviseOnDamage(fmt.Errorf("restore: %w", err))
 	}
-	return r.run(ctx)
+
+	restored, err := r.run(ctx)
+	return restored, r.adviseOnDamage(err)
 }
 
 // warnAboutHoldback repeats the latest run's warnings about open transactions. A restore does not

@@ -15,8 +15,7 @@ type RemoteOptions struct {
 	// RestoreOptions.Dir or Place is the location of the tiered storage, optionally followed by the old
 	// cluster's ID. A Place must be a [PrefixLister]. Until must be zero.
 	RestoreOptions
-	// SkipDamaged leaves a gap for the records that are missing or corrupt in the bucket, and passes each gap
-	// to Note. Otherwise the restore fails with [ErrDamaged] before it creates anything.
+	// SkipDamaged has the same effect as RestoreOptions.SkipDamaged.
 	SkipDamaged bool
 }
 
@@ -39,6 +38,8 @@ func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) (
 	if !o.Until.IsZero() {
 		return nil, errors.New("restore: tiered storage has no earlier states, so it cannot be restored up to a time")
 	}
+	o.SkipDamaged = o.SkipDamaged || o.RestoreOptions.SkipDamaged
+	o.RestoreOptions.SkipDamaged = o.SkipDamaged
 	if o.Note == nil {
 		o.Note = func(string) {}
 	}

@@ -54,8 +54,15 @@ func (a *openedBackup) openSegment(ctx context.Context, s *Segment) (batchReader
 }
 
 func (a *openedBackup) newPartitionReader(t *Topic, p *Partition) *partitionReader {
+	open := a.openSegment
+	if a.salvager != nil {
+		open = func(ctx context.Context, s *Segment) (batchReader, error) {
+			return a.salvager.openSegment(ctx, t, p, s)
+		}
+	}
+
 	return &partitionReader{
-		openSegment: a.openSegment,
+		openSegment: open,
 		topic:       t,
 		partition:   p,
 		progress:    a.progress,

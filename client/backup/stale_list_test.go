@@ -38,7 +38,12 @@ func TestStaleTopicListDropsNoTopic(t *testing.T) {
 	}
 
 	r.listOnlyFirstTopics(1)
-	notes := strings.Join(r.mustBackUpIncrementally(Folder(dir), 1).Notes, "\n")
+	_, err = Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1})
+	wantError(t, err, ErrRefused, "--stale-metadata", "is unchanged")
+
+	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, StaleMetadata: true})
+	r.must(err)
+	notes := strings.Join(res.Notes, "\n")
 	if !strings.Contains(notes, "keep the state of the previous backup: b") {
 		t.Errorf("notes = %q, want one about topic b", notes)
 	}
@@ -65,7 +70,7 @@ func TestStaleTopicListReplacesNoTopic(t *testing.T) {
 	r.cluster.CreateTopic("b", 1)
 
 	r.listOnlyFirstTopics(2)
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
+	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true, StaleMetadata: true})
 	if err == nil || !strings.Contains(err.Error(), "lists another topic with this name") {
 		t.Errorf("Backup() with another topic b in a stale list = %v, want it refused", err)
 	}

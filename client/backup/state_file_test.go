@@ -61,12 +61,10 @@ func TestCorruptOldPointDoesNotStopBackups(t *testing.T) {
 	r, p := newIndexedBackup(t, 3)
 	delete(p.files, mustVerifyLocation(t, p).Points[1].file.File)
 
-	res := r.backupWithRestorePoints(p, 3)
-	notes := strings.Join(res.Notes, "\n")
-	if len(res.Manifest.Points) != 2 || !strings.Contains(notes, "oldest restore point is unreadable") ||
-		!strings.Contains(notes, "manifest lacks the restore point") {
-		t.Errorf("Backup() returned %d points and the notes %q, want 2 and two warnings",
-			len(res.Manifest.Points), notes)
+	res, err := r.tryBackupWithRestorePoints(p, 3)
+	wantError(t, err, ErrDamaged, "the file is missing", "complete restore point")
+	if len(res.Points) != 3 || len(res.Manifest.Points) != 2 {
+		t.Errorf("Backup() returned %d points, %d of them readable, want 3 and 2", len(res.Points), len(res.Manifest.Points))
 	}
 
 	r.backupWithRestorePoints(p, 3)
@@ -74,18 +72,32 @@ func TestCorruptOldPointDoesNotStopBackups(t *testing.T) {
 }
 
 func TestCorruptLatestPointSparesEarlierOnes(t *testing.T) {
-	r, p := newIndexedBackup(t, 3)
+	_, p := newIndexedBackup(t, 3)
 	delete(p.files, mustVerifyLocation(t, p).Points[2].file.File)
 
-	_, err := r.tryBackupWithRestorePoints(p, 3)
-	wantError(t, err, ErrDamaged, "start a new backup")
-
 	to := newFixture(t)
-	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p})
+	_, err := Restore(to.ctx(), to.client, RestoreOptions{Place: p})
 	wantError(t, err, ErrDamaged)
 	to.restoreFrom(p, baseTime.Add(time.Minute))
 	if n := len(to.storedRecords("a", 0)); n != 1 {
 		t.Errorf("Restore(until the first point) stored %d records, want 1", n)
+	}
+}
+
+func TestBackupContinuesWithoutLatestPoints(t *testing.T) {
+	for lost := 1; lost <= 2; lost++ {
+		r, p := newIndexedBackup(t, 2)
+		for _, point := range mustVerifyLocation(t, p).Points[2-lost:] {
+			delete(p.files, point.file.File)
+		}
+
+		r.appendBatches("a", 0, 1)
+		_, err := r.tryBackupWithRestorePoints(p, 2)
+		wantError(t, err, ErrDamaged, "complete restore point")
+		r.backupWithRestorePoints(p, 2)
+		if got := mustVerifyLocation(t, p).Latest().Topics[0].Records(); got != 3 {
+			t.Errorf("after the loss of %d points, the backup has %d records, want 3", lost, got)
+		}
 	}
 }
 
@@ -170,7 +182,7 @@ func TestLargeHistoryIsCompressed(t *testing.T) {
 	c := offsetCheckpoint{Began: m.Began, UnselectedTopics: []uint64{1, 2, 3}}
 	position := Position{Group: "g", Metadata: strings.Repeat("x", commitMetadataBytesMax)}
 	for partition := range uint32(100) {
-		c.addOffsets(topicPartition{1, partition}, slices.Repeat([]Position{position}, 51))
+		c.addOffsets(topicPartition{1, partition}, slices.Repeat([]Position{position}, 51), nil)
 	}
 	b.history.Checkpoints = []offsetCheckpoint{c, c}
 

@@ -1,10 +1,7 @@
 package backup
 
 import (
-	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -32,20 +29,15 @@ const (
 // concurrent use.
 type backupDestination struct {
 	Place
-	displayName       string // name of the location for messages
-	progress          *Progress
-	oldManifestBytes  []byte // the existing manifest file; nil if there is none
-	existingFiles     []File // the files that existed before this run
-	segmentFileSuffix string // random suffix of this run's segment file names; "" for none
-	// fullRecopyFileSuffix replaces segmentFileSuffix when the backup copies a compacted partition
-	// again from its start. Segment file names contain their start offset. Without a separate
-	// suffix, a file of the new copy could get the name of a file of the old copy, even of one that
-	// this backup has just written by merging segments.
-	fullRecopyFileSuffix string
-	unlock               func(complete bool) error
+	displayName      string // name of the location for messages
+	progress         *Progress
+	oldManifestBytes []byte // the existing manifest file; nil if there is none
+	existingFiles    []File // the files that existed before this run
+	unlock           func(complete bool) error
 
 	mu           sync.Mutex
 	createdFiles []string // files that this call to Backup created, oldest first
+	hasUploads   bool     // whether the run has started to write any file besides the marker
 }
 
 // openBackupDestination opens a location for writing a backup. The location must be empty unless
@@ -104,6 +96,9 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 	}
 	if err == nil && incremental {
 		err = old.loadIndex(ctx, t.Place)
+		if errors.Is(err, ErrDamaged) {
+			return nil, fmt.Errorf("%w; put that file back, or start a new backup in another location", err)
+		}
 	}
 
 	switch {
@@ -180,51 +175,33 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 	return all
 }
 
+// uploadAborter is a [Place] in which a killed run can leave uploads that List does not show.
+type uploadAborter interface {
+	AbortUploads(ctx context.Context, isAbandoned func(File) bool) error
+}
+
+// abortAbandonedUploads spares recent uploads, because they may belong to a concurrent backup.
+func (t *backupDestination) abortAbandonedUploads(ctx context.Context) error {
+	aborter, ok := t.Place.(uploadAborter)
+	if !ok {
+		return nil
+	}
+
+	return aborter.AbortUploads(ctx, func(f File) bool {
+		return isBackupFile(f.Name) && time.Since(f.Modified) >= unusedFileGracePeriod
+	})
+}
+
 // listedFiles returns the names of all files that m lists, including the unused ones.
 func (m *Manifest) listedFiles() map[string]bool {
 	listed := map[string]bool{}
-	if m.hasIndex() {
-		listed[m.index.File] = true
-	}
-
-	for i := range m.Topics {
-		for _, p := range m.Topics[i].Partitions {
-			for _, g := range p.allCopies() {
-				for _, s := range g.Segments {
-					listed[s.File] = true
-				}
-			}
-		}
-	}
-
-	for _, p := range m.Points {
-		if p.file != nil {
-			listed[p.file.File] = true
-		}
+	for name := range m.neededFiles() { // the order does not matter
+		listed[name] = true
 	}
 	for _, u := range m.Unused {
 		listed[u.File] = true
 	}
 	return listed
-}
-
-// chooseSegmentSuffixes chooses random suffixes for segment file names, so that two backups never
-// write to the same file.
-//
-// The files of a compacted partition that is copied a second time always get a suffix
-// (t.fullRecopyFileSuffix). The other files get one (t.segmentFileSuffix) only if the always
-// parameter is true.
-func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
-	id := make([]byte, 2*segmentSuffixBytes)
-	if _, err := rand.Read(id); err != nil {
-		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
-	}
-
-	t.fullRecopyFileSuffix = hex.EncodeToString(id[:segmentSuffixBytes])
-	if always {
-		t.segmentFileSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
-	}
-	return nil
 }
 
 // trackWriteIO runs f, which writes to the backup location. While f runs, t.progress counts it as a
@@ -243,11 +220,7 @@ func (t *backupDestination) trackCreatedFile(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.createdFiles = append(t.createdFiles, name)
-}
-
-// removeAllCreatedFiles removes all files that this run created.
-func (t *backupDestination) removeAllCreatedFiles(ctx context.Context) error {
-	return t.removeCreatedFiles(ctx, func(string) bool { return true })
+	t.hasUploads = t.hasUploads || name != unfinishedBackupFileName
 }
 
 // removeUnlistedNewSegments removes the segment files that this backup created for a topic. It
@@ -283,68 +256,6 @@ func (t *backupDestination) removeCreatedFiles(ctx context.Context, match func(n
 
 	t.createdFiles = slices.DeleteFunc(t.createdFiles, match)
 	return errors.Join(append(errs, ctx.Err())...)
-}
-
-// commitManifest stores b as manifest.json. maybeStored is false only if b was definitely not
-// stored. If it is true, the caller must keep the files that b lists, even if err is not nil.
-func (t *backupDestination) commitManifest(ctx context.Context, b []byte) (maybeStored bool, err error) {
-	if err := t.checkManifestUnchanged(ctx); err != nil {
-		return false, err
-	}
-
-	if s, ok := t.Place.(Swapper); ok {
-		err = s.Swap(ctx, manifestName, t.oldManifestBytes, b)
-	} else {
-		err = t.Put(ctx, manifestName, bytes.NewReader(b))
-	}
-
-	if err != nil {
-		return t.mayHaveStoredManifest(ctx, b), err
-	}
-	return true, nil
-}
-
-// checkManifestUnchanged returns ErrChanged if the stored manifest has changed since this backup
-// started.
-func (t *backupDestination) checkManifestUnchanged(ctx context.Context) error {
-	now, err := readManifestBytes(ctx, t.Place)
-	if errors.Is(err, ErrNoManifest) {
-		now, err = nil, nil
-	}
-	if err == nil && !bytes.Equal(now, t.oldManifestBytes) {
-		err = ErrChanged
-	}
-	return err
-}
-
-// mayHaveStoredManifest reports whether the encoded manifest b may have been stored although its
-// write returned an error. It reads the manifest back to find out.
-//
-// A concurrent backup may already have replaced b with a newer manifest that builds on b. The
-// result is therefore also true if the stored manifest lists a file that this backup wrote.
-func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-
-	now, err := readManifestBytes(ctx, t.Place)
-	switch {
-	case errors.Is(err, ErrNoManifest):
-		return false
-	case err != nil || bytes.Equal(now, b):
-		return true
-	case bytes.Equal(now, t.oldManifestBytes):
-		return false
-	}
-
-	m, err := decodeManifest(now)
-	if err != nil || m.loadIndex(ctx, t.Place) != nil {
-		return true
-	}
-
-	listed := m.listedFiles()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.createdFiles, func(name string) bool { return listed[name] })
 }
 
 // fileUpload is a writer that streams the content of one backup file to Place.Put.

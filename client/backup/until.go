@@ -246,6 +246,9 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		defer u.progress.markPartitionDone()
 		p := todo[i].part
 		end, err := u.findOffsetAtRestoreTime(ctx, todo[i].topic, p)
+		if errors.Is(err, ErrDamaged) && !u.isTopicSelected(todo[i].topic) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -303,9 +306,13 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 	var failed error
 	first := func(i int) (time.Time, bool) {
 		s := *p
-		s.Segments = p.Segments[i : i+1]
+		s.Segments = p.Segments[i:] // a damaged segment may have no batch left
 		src := u.newPartitionReader(t, &s)
 		_, info, err := src.nextBatch(ctx)
+		if errors.Is(err, io.EOF) {
+			return u.restoreTime, true
+		}
+
 		failed = errors.Join(failed, err, src.close())
 		return leaderAppendTime(info)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -179,6 +180,9 @@ func (a *openedBackup) earliestRestorableTime(
 // If the batch does not hold that time, it returns the record's own timestamp.
 func firstRecordTime(ctx context.Context, src *partitionReader) (time.Time, error) {
 	batch, info, err := src.nextBatch(ctx)
+	if errors.Is(err, io.EOF) {
+		err = corruptBackupError(src.topic.Name, "partition %d has no intact record", src.partition.Partition)
+	}
 	if err != nil {
 		return time.Time{}, err
 	}

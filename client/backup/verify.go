@@ -21,6 +21,7 @@ type openedBackup struct {
 	manifest       *Manifest
 	progress       *Progress
 	remote         *remoteSource // nil unless the segments are objects of tiered storage
+	salvager       *salvager     // nil unless damaged segments are skipped
 	// isProtectionUnknown means that the source does not say whether its cluster enforced ACLs.
 	isProtectionUnknown bool
 }

@@ -6,8 +6,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"hash"
 	"io"
+	"math/rand/v2"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -38,7 +41,15 @@ type partitionWriter struct {
 	hasher         hash.Hash
 }
 
-func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, fileSuffix string) *partitionWriter {
+// newPartitionWriter returns a writer whose file names have a random suffix if hasUniqueNames is true.
+// That is necessary if another file can start at the same offset, or in an object store, where the
+// delayed request of an earlier attempt could replace or remove the file.
+func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, hasUniqueNames bool) *partitionWriter {
+	var fileSuffix string
+	if hasUniqueNames {
+		fileSuffix = fmt.Sprintf("%0*x", 2*segmentSuffixBytes, rand.Uint32())
+	}
+
 	return &partitionWriter{
 		destination:   t,
 		topicID:       topic,
@@ -122,14 +133,13 @@ func (w *partitionWriter) abort() {
 // removeWrittenSegments removes all segments that w has written, so that the copy can be retried.
 func (w *partitionWriter) removeWrittenSegments(ctx context.Context) error {
 	w.abort()
-	var errs []error
-	for _, s := range w.finishedSegments {
-		errs = append(errs, w.destination.Remove(context.WithoutCancel(ctx), s.File))
-	}
+	err := w.destination.removeCreatedFiles(ctx, func(name string) bool {
+		return slices.ContainsFunc(w.finishedSegments, func(s Segment) bool { return s.File == name })
+	})
 
 	w.finishedSegments = nil
 	w.currentSegment = Segment{}
 	w.hasCompressedBatch = false
 	w.hasLogAppendTime = false
-	return errors.Join(errs...)
+	return err
 }

@@ -299,7 +299,7 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 	}
 
 	closedEndpoint := "http://" + testkit.ReserveAddr(t)
-	r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint)
+	r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint, "--timeout", "4s")
 	if r.exitCode != cli.ExitFailed ||
 		!strings.Contains(r.stderr, "the object store at "+closedEndpoint+" is unreachable") {
 		t.Errorf("backup to a closed S3 port = %+v, want ExitFailed with 'is unreachable'", r)

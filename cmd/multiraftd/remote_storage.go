@@ -122,14 +122,8 @@ func openRemoteStore(location string, flags *s3flags.Flags) (node.RemoteStore, e
 				"such as Google Cloud Storage, also set --s3-endpoint. For Azure, use azure://ACCOUNT/CONTAINER/PATH")
 		}
 
-		if flags.Azure != (s3flags.AzureFlags{}) {
-			return nil, errors.New("the value is a directory, but an --azure-* flag is set; " +
-				"for a container, write azure://ACCOUNT/CONTAINER/PATH")
-		}
-
-		if flags.Endpoint != "" {
-			return nil, errors.New("the value is a directory, but --s3-endpoint is set; " +
-				"for a bucket, write s3://BUCKET/PATH")
+		if err := flags.CheckDirectory(); err != nil {
+			return nil, err
 		}
 
 		dir, err := cliutil.ExpandHome(location)

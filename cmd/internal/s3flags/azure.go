@@ -18,9 +18,7 @@ type AzureFlags struct {
 
 // azureConfig ignores the key and the SAS token in the environment if a flag selects credentials.
 func (f *Flags) azureConfig(location string) (azure.Config, error) {
-	// An ignored flag, such as --s3-sse, would give a false assurance.
-	if f.UseRole || cmp.Or(f.Endpoint, f.Region, f.CredentialsFile, f.CAFile, f.Encryption, f.KMSKey,
-		f.StorageClass) != "" {
+	if f.hasS3Flags() {
 		return azure.Config{}, errors.New("the --s3-* flags do not apply to an azure:// location; remove them")
 	}
 
@@ -29,6 +27,7 @@ func (f *Flags) azureConfig(location string) (azure.Config, error) {
 		Endpoint:        cmp.Or(f.Azure.Endpoint, os.Getenv("AZURE_STORAGE_SERVICE_ENDPOINT")),
 		AccessTier:      f.Azure.AccessTier,
 		CredentialsFile: f.Azure.CredentialsFile,
+		RetryTimeout:    f.RetryTimeout,
 	}
 	if f.Azure.UseWorkloadIdentity {
 		c.WorkloadIdentity = &azure.WorkloadIdentity{

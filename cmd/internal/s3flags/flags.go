@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/awscredentials"
@@ -19,6 +20,29 @@ type Flags struct {
 	CAFile, Encryption, KMSKey, StorageClass      string
 	UseRole                                       bool
 	Azure                                         AzureFlags
+	// RetryTimeout is how long a request is repeated after temporary errors. It is 0 for a caller with
+	// its own retries.
+	RetryTimeout time.Duration
+}
+
+// hasS3Flags reports whether any --s3-* flag differs from its default.
+func (f *Flags) hasS3Flags() bool {
+	addressing, err := parseAddressing(f.Addressing)
+	return f.UseRole || err != nil || addressing != s3.AddressingAuto ||
+		cmp.Or(f.Endpoint, f.Region, f.CredentialsFile, f.CAFile, f.Encryption, f.KMSKey, f.StorageClass) != ""
+}
+
+// CheckDirectory returns an error if a flag is set although the location is a directory. An ignored
+// flag, such as --s3-sse, would give a false assurance.
+func (f *Flags) CheckDirectory() error {
+	switch {
+	case f.hasS3Flags():
+		return errors.New("the --s3-* flags do not apply to a directory; remove them, or write s3://BUCKET/PATH")
+	case f.Azure != AzureFlags{}:
+		return errors.New("the --azure-* flags do not apply to a directory; remove them, or write " +
+			"azure://ACCOUNT/CONTAINER/PATH")
+	}
+	return nil
 }
 
 // Config builds the S3 configuration from the flags and the AWS environment variables. If a
@@ -39,6 +63,7 @@ func (f *Flags) Config(location string) (c s3.Config, err error) {
 		Encryption:      f.Encryption,
 		KMSKey:          f.KMSKey,
 		StorageClass:    f.StorageClass,
+		RetryTimeout:    f.RetryTimeout,
 	}
 	if err := cliutil.ExpandHomeInPaths(&c.CAFile); err != nil {
 		return c, err

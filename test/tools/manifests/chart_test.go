@@ -340,6 +340,9 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		`auth.admin.name=a\,User:b`:       schemaError,
 		"external.addresses[0].host=a\"b": schemaError,
 
+		"backup.existingClaim=a,backup.sse=AES256":                          "backup.sse requires an s3:// location",
+		"remoteStorage.location=s3://a,remoteStorage.azure.accessTier=Cool": "requires an azure:// location",
+
 		"auth.enabled=true": "requires tls.existingSecret",
 		"auth.users[0].name=a,auth.users[0].existingSecret=a": "requires auth.enabled",
 		"auth.authentication=required":                        "requires auth.enabled",

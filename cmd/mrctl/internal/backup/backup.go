@@ -39,11 +39,14 @@ retried.
 you pass --incremental, --keep or --every, the destination must be new or empty.
 
 Records that arrive in a partition after mrctl starts copying that partition are not
-included. If a backup fails or is interrupted, mrctl removes the partial files and
-leaves any earlier backup unchanged.
+included. If a backup fails or is interrupted, any earlier backup stays intact.
+
+If a file of the earlier backup is missing, mrctl copies its records again. If the
+cluster no longer has them, mrctl stores the new records and then fails.
 
 If a transaction stays open for longer than --timeout, mrctl copies its partitions up to
-that transaction, stores the committed offsets of an earlier run, and prints a warning.`
+that transaction, stores the committed offsets and the queues' delivery state of an
+earlier run, and prints a warning.`
 
 // NewCommand returns the "mrctl backup" command.
 func NewCommand(o *cli.Options) *cobra.Command {
@@ -74,6 +77,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		"do not back up queues or the committed offsets of consumer groups")
 	f.BoolVar(&b.clientBackupOptions.NoSchemas, "no-schemas", false, "do not back up the schema registry")
 	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
+	f.BoolVar(&b.clientBackupOptions.StaleMetadata, "stale-metadata", false,
+		"back up even if the metadata leader does not respond; the newest topics, partitions and queues can be missing")
 	b.s3.bind(cmd.PersistentFlags())
 	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTrialRestoreCommand(o, &b.s3))
 	return cmd
@@ -86,17 +91,17 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.restorePointsToKeepFlag, err))
 	}
 
-	place, err := b.s3.openLocation(location)
+	place, err := b.s3.openLocation(location, b.Timeout)
 	if err != nil {
 		return err
 	}
 
 	if !cmd.Flags().Changed("every") {
 		res, err := b.runBackup(cmd.Context(), cmd, place)
-		if err != nil {
+		if res == nil {
 			return err
 		}
-		return printBackupResult(b.Options, cmd, location, res)
+		return errors.Join(err, printBackupResult(b.Options, cmd, location, res))
 	}
 
 	every, err := flagvalue.ParseInterval(b.intervalFlag)
@@ -262,7 +267,7 @@ command does not contact a cluster.`,
 				return err
 			}
 
-			place, err := s3.openLocation(args[0])
+			place, err := s3.openLocation(args[0], o.Timeout)
 			if err != nil {
 				return err
 			}

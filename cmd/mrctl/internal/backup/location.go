@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -48,8 +49,8 @@ func (f *s3Flags) bind(flags *pflag.FlagSet) {
 }
 
 // openLocation returns the backup location for a command-line argument, which is a directory or an
-// s3:// or azure:// URL.
-func (f *s3Flags) openLocation(location string) (backup.Place, error) {
+// s3:// or azure:// URL. Requests to an object store are repeated after temporary errors until timeout.
+func (f *s3Flags) openLocation(location string, timeout time.Duration) (backup.Place, error) {
 	// Such a URL can contain a SAS token, so it must become neither a directory's name nor a message.
 	if lower := strings.ToLower(location); strings.HasPrefix(lower, "http://") || strings.HasPrefix(lower, "https://") {
 		return nil, cli.UsageError(errors.New(
@@ -57,10 +58,15 @@ func (f *s3Flags) openLocation(location string) (backup.Place, error) {
 	}
 
 	if !s3flags.IsURL(location) {
+		if err := f.CheckDirectory(); err != nil {
+			return nil, cli.UsageError(err)
+		}
+
 		dir, err := cliutil.ExpandHome(location)
 		return backup.Folder(dir), cli.UsageError(err)
 	}
 
+	f.RetryTimeout = timeout
 	store, err := f.Open(location)
 	return store, cli.UsageError(err)
 }

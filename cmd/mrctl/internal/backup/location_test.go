@@ -2,12 +2,14 @@ package backup
 
 import (
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/internal/objstore/s3"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestS3FlagsOverrideEnvironment(t *testing.T) {
@@ -39,6 +41,35 @@ func TestS3FlagsOverrideEnvironment(t *testing.T) {
 				tt.arg, c.AccessKey, c.CredentialsFile, c.UseRole, c.Addressing, err, tt)
 		}
 	}
+}
+
+func TestFlagsOfOtherLocationsAreRefused(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	t.Setenv("AWS_REGION", "eu-west-1")
+	t.Setenv("AZURE_STORAGE_KEY", "a2V5")
+
+	var f s3Flags
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.bind(flags)
+	if _, err := f.openLocation("dir", 0); err != nil {
+		t.Errorf("openLocation(dir) with only environment variables = %v, want nil", err)
+	}
+
+	flags.VisitAll(func(flag *pflag.Flag) {
+		testkit.Must(t, flag.Value.Set(map[bool]string{true: "true", false: "path"}[flag.Value.Type() == "bool"]))
+		provider, _, _ := strings.Cut(flag.Name, "-")
+
+		for _, location := range []string{"dir", "s3://logs", "azure://account/logs"} {
+			if strings.HasPrefix(location, provider) {
+				continue
+			}
+			if _, err := f.openLocation(location, 0); err == nil || !strings.Contains(err.Error(), "do not apply") {
+				t.Errorf("openLocation(%s) with --%s = %v, want it refused", location, flag.Name, err)
+			}
+		}
+		testkit.Must(t, flag.Value.Set(flag.DefValue))
+	})
 }
 
 // TestUntilFlagIsNeverZeroTime checks that --until never parses to the zero time.Time. Restore

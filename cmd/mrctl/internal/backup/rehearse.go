@@ -127,7 +127,7 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 		return err
 	}
 
-	o.Place, err = r.s3.openLocation(location)
+	o.Place, err = r.s3.openLocation(location, r.Timeout)
 	if err != nil {
 		return err
 	}

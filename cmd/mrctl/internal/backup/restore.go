@@ -52,7 +52,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	r := backup.RestoreOptions{}
 	var s3 s3Flags
 	var until, users string
-	var fromRemote, skipDamaged, rewind bool
+	var fromRemote, rewind bool
 	cmd := &cobra.Command{
 		Use: "restore " + locationUsagePlaceholder +
 			" [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
@@ -76,8 +76,6 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--rewind-consumers requires --until"))
 			case fromRemote && f.Changed("until"):
 				return cli.UsageError(errors.New("--until needs a backup, not --from-remote"))
-			case skipDamaged && !fromRemote:
-				return cli.UsageError(errors.New("--skip-damaged requires --from-remote"))
 			case f.Changed("replicas") && r.Replicas == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
@@ -94,7 +92,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return err
 			}
 
-			r.Place, err = s3.openLocation(args[0])
+			r.Place, err = s3.openLocation(args[0], o.Timeout)
 			if err != nil {
 				return err
 			}
@@ -113,7 +111,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 
 			var restored []backup.Restored
 			if fromRemote {
-				remote := backup.RemoteOptions{RestoreOptions: r, SkipDamaged: skipDamaged}
+				remote := backup.RemoteOptions{RestoreOptions: r}
 				restored, err = backup.RestoreFromRemote(cmd.Context(), c, remote)
 			} else {
 				restored, err = backup.Restore(cmd.Context(), c, r)
@@ -135,8 +133,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f := cmd.Flags()
 	s3.bind(f)
 	f.BoolVar(&fromRemote, "from-remote", false, "the location is a cluster's tiered storage, and not a backup")
-	f.BoolVar(&skipDamaged, "skip-damaged", false,
-		"with --from-remote, leave out and list the records that are missing or corrupt in the bucket")
+	f.BoolVar(&r.SkipDamaged, "skip-damaged", false,
+		"leave out and list the records that are missing or corrupt, and restore all others")
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
 	f.BoolVar(&rewind, "rewind-consumers", true,
 		"with --until, take the committed offsets from the last backup before that time; "+

@@ -92,8 +92,13 @@ func (k *backupScheduler) lastBackupTime(ctx context.Context) (time.Time, error)
 func (k *backupScheduler) runOnce(ctx context.Context) error {
 	began := k.now()
 	res, err := k.runBackup(ctx, k.cmd, k.destination)
-	if err != nil {
+	if res == nil {
 		return err
+	}
+
+	// The run has added a restore point, so an early retry would only push out an older one.
+	if err != nil {
+		k.logf("backup failed: %v", err)
 	}
 
 	for _, n := range res.Notes {
@@ -171,10 +176,10 @@ func (b *backupOptions) runBackup(
 
 	res, err := backup.Backup(ctx, c, o)
 	done()
-	if err = errors.Join(err, c.Close()); err != nil {
+	if err = errors.Join(err, c.Close()); res == nil {
 		return nil, err
 	}
 
 	printThroughput(shown, "backed up", progress.State(), began)
-	return res, nil
+	return res, err
 }

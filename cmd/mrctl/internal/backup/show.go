@@ -37,12 +37,15 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 				}
 			}
 
-			place, err := s3.openLocation(args[0])
+			place, err := s3.openLocation(args[0], o.Timeout)
 			if err != nil {
 				return err
 			}
 
 			r, err := backup.Open(cmd.Context(), place)
+			if age > 0 {
+				err = checkNoFileMissing(cmd.Context(), cmd.ErrOrStderr(), r, err)
+			}
 			if err != nil {
 				return err
 			}
@@ -69,9 +72,33 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup, "+
-		"or data that open transactions held back, is older than this `duration`, such as 2h")
+	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if a file is missing, or if the "+
+		"latest backup, or data that open transactions held back, is older than this `duration`, such as 2h")
 	return cmd
+}
+
+// problemsShownMax limits the missing files that --max-age lists.
+const problemsShownMax = 10
+
+// checkNoFileMissing implements the check of the files for --max-age. r and openErr are the results of
+// backup.Open.
+func checkNoFileMissing(ctx context.Context, out io.Writer, r *backup.Reader, openErr error) (err error) {
+	problems := []error{openErr}
+	if openErr == nil {
+		problems, err = r.MissingFiles(ctx)
+	} else if !errors.Is(openErr, backup.ErrDamaged) {
+		return openErr
+	}
+	if err != nil || len(problems) == 0 {
+		return err
+	}
+
+	for _, problem := range problems[:min(len(problems), problemsShownMax)] {
+		fmt.Fprintln(out, "mrctl:", problem)
+	}
+	fmt.Fprintf(out, "mrctl: unusable files: %d; the next backup run copies their records again, or fails with "+
+		"the cause\n", len(problems))
+	return cli.ErrCheckFailed
 }
 
 // checkBackupAge implements --max-age, which is 0 if it is not set. Runs succeed while a

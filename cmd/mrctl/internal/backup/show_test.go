@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -75,5 +76,31 @@ func TestVerifyListsMissingPoints(t *testing.T) {
 	summary, problems, err := verifyBackup(t.Context(), dir, backup.Folder(dir), nil)
 	if err != nil || len(problems) != 2 || !errors.Is(problems[1], backup.ErrDamaged) || summary.ID != m.ID {
 		t.Errorf("verifyBackup() = %+v, %v, %v, want backup %s with 2 problems", summary, problems, err, m.ID)
+	}
+}
+
+func TestMaxAgeFailsForMissingFile(t *testing.T) {
+	dir, _ := newLargeBackup(t)
+	check := func() (string, error) {
+		var out bytes.Buffer
+		r, err := backup.Open(t.Context(), backup.Folder(dir))
+		err = checkNoFileMissing(t.Context(), &out, r, err)
+		return out.String(), err
+	}
+	if out, err := check(); err != nil {
+		t.Fatalf("checkNoFileMissing() = %q, %v for an intact backup", out, err)
+	}
+
+	for _, pattern := range []string{"topic-1/*", "point-*", "index-*"} {
+		files, err := filepath.Glob(filepath.Join(dir, pattern))
+		testkit.Must(t, err)
+		for _, name := range files {
+			testkit.Must(t, os.Remove(name))
+		}
+
+		out, err := check()
+		if !errors.Is(err, cli.ErrCheckFailed) || !strings.Contains(out, strings.TrimSuffix(pattern, "*")) {
+			t.Errorf("checkNoFileMissing() without %s = %q, %v, want a failed check that names the file", pattern, out, err)
+		}
 	}
 }

@@ -65,6 +65,21 @@
 {{- fail (printf "%s.enabled requires exactly one of backup.location and backup.existingClaim" $key) -}}
 {{- end -}}
 {{- end -}}
+{{- range $key := list "backup" "remoteStorage" -}}
+{{- $store := index $v $key | default dict -}}
+{{- $location := $store.location | default "" | lower -}}
+{{- $azure := $store.azure | default dict -}}
+{{- if or $location $store.existingClaim -}}
+{{- range $name := list "endpoint" "region" "useRole" "caSecret" "sse" "kmsKey" "storageClass" -}}
+{{- if and (get $store $name) (not (hasPrefix "s3:" $location)) -}}
+{{- fail (printf "%s.%s requires an s3:// location" $key $name) -}}
+{{- end -}}
+{{- end -}}
+{{- if and (or $azure.endpoint $azure.accessTier $azure.workloadIdentity) (not (hasPrefix "azure:" $location)) -}}
+{{- fail (printf "%s.azure requires an azure:// location" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- range concat (($v.recovery).pods | default list) (($v.recovery).joinPods | default list) -}}
 {{- if gt (int .) (int $v.nodes) -}}
 {{- fail (printf "recovery lists pod %d, but nodes is %d" (int .) (int $v.nodes)) -}}
