@@ -42,6 +42,11 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the earlier releases are built from the history
+      - if: matrix.job == 'stores' # MinIO comes from conda-forge
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run "$JOB"
       # The logs, and the input that fails a fuzz target, exist only on this machine.
       - if: failure()

@@ -2,7 +2,7 @@
 
 ##@ End-to-end tests
 
-.PHONY: test-jaeger test-s3 test-console test-sign-on test-examples jaeger demo
+.PHONY: test-jaeger test-s3 test-stores test-console test-sign-on test-examples jaeger demo
 
 jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API on 16686 (the first build takes minutes)
 	@echo "multiraftd start ... --otlp-endpoint http://127.0.0.1:4317; then mrctl trace ID --jaeger http://127.0.0.1:16686"
@@ -24,6 +24,14 @@ test-jaeger: build deps bin/jaeger ## check the traces of three processes in a r
 test-s3: build deps bin/seaweedfs bin/azurite bin/kafka/server ## back up and tier a cluster under load to a real object store while both are killed (TEST_LONG=1: 100 kills, and 6 GB on disks of 600 MB; needs root)
 	@test/tools/need kcat=kcat java=default-jre-headless
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 40m -v ./test/e2e/objectstore $(ARGS)
+
+test-stores: deps bin/minio ## stop 100 backups at random moments on Ceph RGW and MinIO, with lost responses, late writes and throttling (SEED=N; needs root to install Ceph)
+	@test/tools/need radosgw=radosgw ceph-mon=ceph-mon ceph-osd=ceph-osd
+	STORES_TEST_BIN=$(CURDIR)/bin TEST_LONG=1 TEST_SEED=$(SEED) go test -count=1 -timeout 30m -v -run '^TestStore' ./test/e2e/objectstore $(ARGS)
+
+bin/minio:
+	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch MinIO with (https://mamba.readthedocs.io)" >&2; exit 1; }
+	micromamba create -q -y -p $(CURDIR)/$@ --override-channels -c conda-forge minio-server
 
 # Azurite emulates Azure Blob Storage. The go.mod keeps its packages out of this module's ./... pattern.
 AZURITE_VERSION := 3.35.0

@@ -1,0 +1,176 @@
+package objectstore
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// fault is something that goes wrong with one request.
+type fault string
+
+const (
+	noFault       fault = ""
+	lostRequest   fault = "lost request"
+	lostResponse  fault = "lost response"
+	cutResponse   fault = "cut response"
+	lateWrite     fault = "late write"
+	throttling    fault = "throttling"
+	lateManifest  fault = "late manifest"
+	appliedLate   fault = "late manifest applied"
+	throttleBurst       = 20 // more requests than the S3 client repeats by itself
+)
+
+// faultProxy forwards the requests of backup runs to an object store. Requests are concurrent, so the
+// seed fixes the sequence of faults, but not the requests that they hit.
+type faultProxy struct {
+	t         *testing.T
+	host      string
+	transport *http.Transport
+
+	mu        sync.Mutex
+	random    *rand.Rand
+	throttled int // requests left in the current burst
+	late      []*heldRequest
+	counts    map[fault]int
+}
+
+type heldRequest struct {
+	*http.Request
+	body []byte
+}
+
+func (r *heldRequest) isManifestWrite() bool {
+	return r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/manifest.json")
+}
+
+// proxiedRun is the view of one backup run on a faultProxy.
+type proxiedRun struct {
+	*faultProxy
+	stop context.CancelFunc
+	// The run is stopped at request number stopAt, or else at its manifest if stopsAtManifest is set.
+	stopAt          int
+	stopsAtManifest bool
+	// A killed run gets no further requests through, so it cannot clean up.
+	isKill bool
+
+	requests  int
+	isStopped bool
+}
+
+func (r *proxiedRun) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	body, err := io.ReadAll(req.Body)
+	if err != nil {
+		return // the client has left
+	}
+	held := &heldRequest{req.Clone(context.Background()), body}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.isStopped && r.isKill {
+		writeS3Error(w, http.StatusForbidden, "AccessDenied")
+		return
+	}
+	if r.random.IntN(6) == 0 {
+		r.applyLateWrite()
+	}
+
+	f := r.chooseFault(held)
+	r.counts[f]++
+	switch f {
+	case throttling:
+		status := []int{http.StatusServiceUnavailable, http.StatusInternalServerError, http.StatusTooManyRequests}
+		writeS3Error(w, status[r.random.IntN(len(status))], "Busy")
+		return
+	case lateWrite, lateManifest:
+		r.late = append(r.late, held)
+		panic(http.ErrAbortHandler)
+	case lostRequest:
+		panic(http.ErrAbortHandler)
+	}
+
+	resp, content := r.forward(held)
+	if f == lostResponse {
+		panic(http.ErrAbortHandler)
+	}
+	if f == cutResponse {
+		content = content[:len(content)/2]
+		defer panic(http.ErrAbortHandler)
+	}
+
+	maps.Copy(w.Header(), resp.Header)
+	w.WriteHeader(resp.StatusCode)
+	_, _ = w.Write(content)                   // the client may have left
+	_ = http.NewResponseController(w).Flush() // likewise
+}
+
+func (r *proxiedRun) chooseFault(req *heldRequest) fault {
+	late := lostRequest
+	if req.isManifestWrite() {
+		late = lateManifest
+	} else if req.Method == http.MethodPut {
+		late = lateWrite
+	}
+
+	r.requests++
+	if !r.isStopped && (r.requests == r.stopAt || r.stopsAtManifest && req.isManifestWrite()) {
+		r.isStopped = true
+		r.stop()
+		return []fault{late, late, lostResponse}[r.random.IntN(3)]
+	}
+
+	if r.throttled == 0 && r.random.IntN(60) == 0 {
+		r.throttled = throttleBurst
+	}
+	if r.throttled > 0 {
+		r.throttled--
+		return throttling
+	}
+
+	if r.random.IntN(8) > 0 && (!req.isManifestWrite() || r.random.IntN(2) > 0) {
+		return noFault
+	}
+	return []fault{lostRequest, lostResponse, cutResponse, late}[r.random.IntN(4)]
+}
+
+// applyLateWrite forwards the oldest write that the proxy has held back, if there is one.
+func (p *faultProxy) applyLateWrite() {
+	if len(p.late) == 0 {
+		return
+	}
+
+	req := p.late[0]
+	p.late = p.late[1:]
+	if resp, _ := p.forward(req); req.isManifestWrite() && resp.StatusCode == http.StatusOK {
+		p.counts[appliedLate]++
+	}
+}
+
+// forward keeps the Host header, which the signature covers.
+func (p *faultProxy) forward(req *heldRequest) (*http.Response, []byte) {
+	req.URL.Scheme, req.URL.Host, req.RequestURI = "http", p.host, ""
+	req.Body = http.NoBody
+	if len(req.body) > 0 {
+		req.Body = io.NopCloser(bytes.NewReader(req.body))
+	}
+
+	resp, err := p.transport.RoundTrip(req.Request)
+	if err != nil {
+		p.t.Logf("%s %s: %v", req.Method, req.URL, err) // a store may reject an upload without reading it
+		return &http.Response{StatusCode: http.StatusBadGateway}, nil
+	}
+	defer resp.Body.Close()
+
+	content, err := io.ReadAll(resp.Body)
+	if err != nil {
+		p.t.Errorf("%s %s: %v", req.Method, req.URL, err)
+	}
+	return resp, content
+}
