@@ -47,7 +47,8 @@ func (o *offloader) startUpload() {
 	storage, replica := o.cfg.RemoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
 
 	// A store that loses objects gets one at a time, instead of the whole backlog again and again.
-	if !o.indexed.IsOwn || len(o.uncommitted) >= uncommittedObjectsMax || len(o.uncommitted) > 0 && o.verifyProblem != "" {
+	awaitsVerification := len(o.uncommitted) > 0 && o.verifyProblem != ""
+	if !o.indexed.IsOwn || len(o.uncommitted) >= uncommittedObjectsMax || awaitsVerification {
 		o.measureBacklog(replica, policy, now.Millis)
 		return
 	}

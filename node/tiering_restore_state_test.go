@@ -119,8 +119,8 @@ func TestRestoreFromRemoteSalvagesBatches(t *testing.T) {
 		q := c.loseAllDisks()
 		_, notes, err := c.restoreInto(q.ctx, q, true)
 		must(t, err)
-		if got := committedRecords(q); !maps.Equal(got, want) ||
-			!strings.Contains(notes, "skipped offsets 0 to 9:") || !strings.Contains(notes, "skipped offsets 30 to 39:") {
+		if got := committedRecords(q); !maps.Equal(got, want) || !strings.Contains(notes, "skipped offsets 0 to 9:") ||
+			!strings.Contains(notes, "skipped offsets 30 to 39:") {
 			t.Errorf("restored %d records with the notes %q, want offsets 10 to 29", len(got), notes)
 		}
 	})

@@ -209,7 +209,7 @@ func (l *partitionLoader) reportOmissions(all []*candidate, f *partitionFiles) {
 		l.addDamage(l.prefix+IndexDirectory, 0, f.otherIndexesEnd,
 			"the index files and the list of topics are from different sides of a disaster recovery")
 	case f.otherObjectsEnd > l.End:
-		l.Notes = append(l.Notes,
-			"objects from before a disaster recovery are left out, because the recovery may have discarded their records")
+		l.Notes = append(l.Notes, "objects from before a disaster recovery are left out, because the recovery "+
+			"may have discarded their records")
 	}
 }

@@ -81,15 +81,17 @@ func TestReadPartitionSelectsObjects(t *testing.T) {
 	for name, tc := range map[string]struct {
 		objects, file, want, wantDamage string
 	}{
-		"unlisted end":     {objects: "listed 0 10 1, unlisted 10 20 1", want: "0-10 10-20"},
-		"no index":         {objects: "unlisted 0 10 1", want: "0-10"},
-		"two leaders":      {objects: "listed 0 10 1, unlisted 0 15 1, unlisted 15 20 1", want: "0-10 10-15 15-20"},
-		"lost upload":      {objects: "listed 0 10 1, cut 0 10 1, cut 10 20 1, unlisted 10 20 1", want: "0-10 10-20"},
-		"damaged end":      {objects: "listed 0 10 1, cut 10 20 1", want: "0-10 10-20", wantDamage: "invalid encoding"},
-		"gap":              {objects: "listed 0 10 1, unlisted 15 20 1", want: "0-10 15-20", wantDamage: "10 to 14"},
-		"lost index":       {objects: "unlisted 0 5 1, listed 5 10 1", want: "0-5 5-10", wantDamage: "no intact index"},
-		"two indexes":      {objects: "listed 0 5 1, listed 5 10 1, listed 5 10 99", want: "0-5", wantDamage: "two hist"},
-		"erased index":     {objects: "listed 0 5 1, unlisted 5 15 1, listed 5 10 99", want: "0-5", wantDamage: "two hist"},
+		"unlisted end": {objects: "listed 0 10 1, unlisted 10 20 1", want: "0-10 10-20"},
+		"no index":     {objects: "unlisted 0 10 1", want: "0-10"},
+		"two leaders":  {objects: "listed 0 10 1, unlisted 0 15 1, unlisted 15 20 1", want: "0-10 10-15 15-20"},
+		"lost upload":  {objects: "listed 0 10 1, cut 0 10 1, cut 10 20 1, unlisted 10 20 1", want: "0-10 10-20"},
+		"damaged end":  {objects: "listed 0 10 1, cut 10 20 1", want: "0-10 10-20", wantDamage: "invalid encoding"},
+		"gap":          {objects: "listed 0 10 1, unlisted 15 20 1", want: "0-10 15-20", wantDamage: "10 to 14"},
+		"lost index":   {objects: "unlisted 0 5 1, listed 5 10 1", want: "0-5 5-10", wantDamage: "no intact index"},
+		"two indexes":  {objects: "listed 0 5 1, listed 5 10 1, listed 5 10 99", want: "0-5", wantDamage: "clone"},
+		"erased index": {
+			objects: "listed 0 5 1, unlisted 5 15 1, listed 5 10 99", want: "0-5", wantDamage: "two histories",
+		},
 		"before the start": {objects: "unlisted 7 20 1", file: IndexName{7, 7, 7, 0, 0}.String(), want: "7-20"},
 		"earlier recovery": {file: IndexName{0, 7, 0, 1, 1}.String(), wantDamage: "disaster recovery"},
 		"conflict": {

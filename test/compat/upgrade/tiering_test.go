@@ -37,7 +37,7 @@ func TestRestoreFromRemoteReadsOldObjects(t *testing.T) {
 	r.awaitBucketFiles(dir, "*/topics.json", "*/*/*/index/*")
 
 	target := newUpgradeCluster(t, previousRelease)
-	target.runMrctl("", "restore", "--from-remote", dir)
+	target.runMrctl("", "restore", "--from-remote", dir, "--no-record-times")
 	if got := target.readTopic("events"); got != "first\n" {
 		t.Errorf("read %q, want the record first", got)
 	}
