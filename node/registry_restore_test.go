@@ -2,19 +2,24 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -152,6 +157,118 @@ func TestRestoreUntilSkipsLaterSchemaIDs(t *testing.T) {
 		target.restore(o)
 		target.through(1).run(`GET /subjects => 200 ["orders-value","other-value"]`)
 		target.through(1).registerAbove("new", 2_000_000_000)
+	})
+}
+
+func TestRestoreRefusesForeignSchemasTopic(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.createOrders()
+		o := backup.RestoreOptions{Dir: f.backUp(backup.Options{})}
+		topic := client.NewTopic{Name: registry.Topic, Partitions: 1, Replicas: 1}
+
+		withRetention := startRegistry(t, 1)
+		_, _, err := withRetention.admin.CreateTopicOf(t.Context(), client.NewRequestID(), topic)
+		must(t, err)
+		withRetention.wantRefusal(o, "cleanup.policy")
+
+		topic.Settings = map[string]string{"cleanup.policy": "compact"}
+		mirrored := startRegistry(t, 1)
+		source := &multiraftv1.MirrorSource{ClusterId: "source", TopicId: make([]byte, 16)}
+		must(t, mirrored.admin.Mirrors().CreateTopic(t.Context(), topic, source))
+		mirrored.wantRefusal(o, "read-only mirror")
+
+		addr := testkit.ReserveAddr(t)
+		shared := startRegistry(t, 1, func(cfg *Config) { cfg.KafkaAddrs = []string{addr} })
+		_, _, err = shared.admin.CreateTopicOf(t.Context(), client.NewRequestID(), topic)
+		must(t, err)
+
+		external, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(testkit.NetworkOf(t).DialContext),
+			kgo.DefaultProduceTopic(registry.Topic), kgo.ConsumeTopics(registry.Topic),
+			kgo.ConsumerGroup(registry.ExternalGroup))
+		must(t, err)
+		defer external.Close()
+
+		must(t, external.ProduceSync(t.Context(), kgo.KeyStringRecord(foreignSchemaKey, foreignSchemaValue)).FirstErr())
+		must(t, external.PollFetches(t.Context()).Err())
+		shared.wantRefusal(o, "external registry")
+	})
+}
+
+func TestSchemasOfCopiesNeedPermission(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		ca := newTestCA(t)
+		n := startNodeWithAuthorization(t, ca, func(*Config) {})
+		logins := map[string]*tls.Config{"root": ca.clientTLS("root"), "ada": ca.clientTLS("ada")}
+		as := func(user string) *client.Client {
+			return openClient(t, client.Config{Addrs: []string{n.ClientAddr()}, TLS: logins[user]})
+		}
+
+		_, err := n.grpcServices.ChangeRules(access.ContextWithoutCaller(t.Context()), &multiraftv1.ChangeRulesRequest{
+			Add: []*multiraftv1.AccessRule{
+				{Principal: "User:ada", Operation: "all", Kind: "topic", Name: "orders"},
+				{Principal: "User:ada", Operation: "all", Kind: "topic", Name: "copy"},
+				{Principal: "User:ada", Operation: "describe", Kind: "topic", Name: "*"},
+				{Principal: "User:ada", Operation: "describe", Kind: "cluster"},
+				{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
+			},
+		})
+		must(t, err)
+
+		root := &registryFixture{t: t, admin: as("root")}
+		rest := registryClient{t, newHTTPClient(t, logins["root"]), []string{"https://" + n.HTTPAddr() + "/registry"}}
+		_, _, err = root.admin.CreateTopic(t.Context(), "orders", 1, 1)
+		must(t, err)
+
+		ada := &registryFixture{t: t, admin: as("ada")}
+		o := backup.Options{Topics: []string{"orders"}, NoConsumers: true, NoUsers: true}
+		ada.backUp(o)
+
+		root.wantAppend("orders", client.Record{Value: framed(rest.register("orders-value", namedSchema("O")), "")}, "")
+		o.Dir = filepath.Join(t.TempDir(), "refused")
+		if _, err := backup.Backup(t.Context(), ada.admin, o); !strings.Contains(fmt.Sprint(err), "--no-schemas") {
+			t.Errorf("Backup() without read on %s = %v, want a refusal", registry.Topic, err)
+		}
+
+		restore := backup.RestoreOptions{Dir: root.backUp(o), Topics: o.Topics, As: "copy", NoProtection: true}
+		if _, err := backup.Restore(t.Context(), ada.admin, restore); !strings.Contains(fmt.Sprint(err), "--no-schemas") {
+			t.Errorf("Restore() without read on %s = %v, want a refusal", registry.Topic, err)
+		}
+
+		// The user cannot write to the registry, so the mark on the topic must make it skip ahead.
+		restore.NoSchemas = true
+		ada.restore(restore)
+		rest.registerAbove("new", 1000)
+	})
+}
+
+func TestRestoreFromRemoteBringsSchemas(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1)
+		source := &registryFixture{c.cluster, t, c.Client}
+		source.through(1).register("other-value", namedSchema("Other"))
+		testkit.AdvanceClock(t, indexDelay)
+		id := source.through(1).register("shop.Job", namedSchema("Job"))
+		source.wantAppend("jobs", client.Record{Value: framed(id, "")}, "")
+		c.awaitIndexed()
+		c.cluster.Stop(1)
+
+		restore := func() *registryFixture {
+			target := startRegistry(t, 1, withRemoteStore(newTestStore(t)))
+			_, err := backup.RestoreFromRemote(t.Context(), target.admin, backup.RemoteOptions{
+				RestoreOptions: backup.RestoreOptions{Dir: c.store.String()},
+			})
+			must(t, err)
+			target.through(1).registerAbove("new", 1000)
+			return target
+		}
+		restore().through(1).run(`GET /schemas/ids/2 => 200 Job`, `GET /schemas/ids/1 => 404`)
+
+		// A bucket of release 0.6.0 has no schemas.
+		files, err := filepath.Glob(filepath.Join(c.store.String(), "*", remoteformat.SchemasName))
+		must(t, err)
+		must(t, os.Remove(files[0]))
+		restore().through(1).run(`GET /schemas/ids/2 => 404`)
 	})
 }
 

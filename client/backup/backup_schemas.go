@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -18,8 +19,8 @@ var errRegistryCreated = errors.New("backup: the cluster's first schema was regi
 
 func isSchemasTopic(t *multiraftv1.TopicSummary) bool { return t.GetName() == registry.Topic }
 
-// chooseSchemasTopic returns chosen with or without the registry's topic. A user who may not read that
-// topic can still back up the topics that have no subject.
+// chooseSchemasTopic returns chosen with or without the registry's topic. Any record can carry a schema
+// ID, so the topic is needed even if the chosen topics have no subject.
 func (b *backupRun) chooseSchemasTopic(
 	ctx context.Context, listed, chosen []*multiraftv1.TopicSummary,
 ) ([]*multiraftv1.TopicSummary, error) {
@@ -28,19 +29,13 @@ func (b *backupRun) chooseSchemasTopic(
 	}
 
 	chosen = slices.DeleteFunc(chosen, isSchemasTopic)
-	if b.options.NoSchemas {
-		return chosen, nil
-	}
-
 	i := slices.IndexFunc(listed, isSchemasTopic)
-	if i < 0 && b.isTopicListStale { // Options.StaleMetadata gives up the topics that are not listed
+	if b.options.NoSchemas || i < 0 && b.isTopicListStale { // Options.StaleMetadata gives up unlisted topics
 		return chosen, nil
 	}
 
 	err := b.probeSchemasTopic(ctx)
 	switch {
-	case errors.Is(err, client.NotAllowed):
-		return chosen, b.checkNoSubjects(ctx, chosen, err)
 	case i < 0 && errors.Is(err, client.UnknownTopic):
 		b.startedWithoutRegistry = true
 		return chosen, nil
@@ -63,31 +58,14 @@ func (b *backupRun) probeSchemasTopic(ctx context.Context) error {
 	defer cancel()
 	defer b.progress.progressEventCount.Add(1)
 
-	r, err := b.client.NewReader(ctx, registry.Topic, client.ReadConfig{From: client.End(), To: client.End()})
+	r, err := b.client.NewReader(ctx, registry.Topic, client.ReadConfig{To: client.End()})
 	if err != nil {
 		return err
 	}
-	return r.Close()
-}
+	defer r.Close()
 
-func (b *backupRun) checkNoSubjects(ctx context.Context, chosen []*multiraftv1.TopicSummary, denial error) error {
-	for _, t := range chosen {
-		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
-		found, err := b.client.DescribeRegistry(callCtx, t.GetName())
-		cancel()
-		if err != nil {
-			return err
-		}
-
-		b.progress.progressEventCount.Add(1)
-		if found.GetHasKeySchema() || found.GetHasValueSchema() {
-			return &copyplan.Obstacle{
-				Kind:    copyplan.Schemas,
-				Problem: fmt.Sprintf("backup: cannot read the schemas of topic %s: %v", t.GetName(), denial),
-				Remedy:  "allow the user to read topic " + registry.Topic,
-				Cause:   denial,
-			}
-		}
+	if _, err := r.NextBatch(ctx); !errors.Is(err, io.EOF) {
+		return err
 	}
 	return nil
 }

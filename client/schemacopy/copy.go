@@ -89,7 +89,7 @@ func asObstacle(err error) error {
 	if errors.Is(err, client.NotAllowed) {
 		return &copyplan.Obstacle{
 			Kind: copyplan.Schemas, Problem: "cannot copy the schemas: " + err.Error(), Cause: err,
-			Remedy: "run it as a user who may describe the cluster, and read, write and create topic " + registry.Topic,
+			Remedy: "allow the user to describe everything, and to read, write and create topic " + registry.Topic,
 		}
 	}
 	return err
@@ -119,9 +119,13 @@ func (r *copyRun) decide(ctx context.Context) (_ []recordbatch.Record, err error
 		return nil, err
 	}
 
+	if err := r.state.CheckUnknownIDs(unknown); err != nil && !r.OnlySkipsIDs {
+		return nil, obstacle("cannot copy the schemas: "+err.Error(), "use a cluster without other schemas")
+	}
+
 	change, err := r.state.Merge(r.source(), r.Selection)
-	if err == nil && !r.OnlySkipsIDs {
-		err = r.state.CheckUnknownIDs(unknown)
+	if err != nil && r.Selection.All {
+		return nil, obstacle("cannot copy all schemas: "+err.Error(), "select topics with --topic")
 	}
 	if err != nil {
 		return nil, obstacle("cannot copy the schemas: "+err.Error(), "")

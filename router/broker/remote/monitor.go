@@ -51,7 +51,7 @@ type Monitor struct {
 
 	mu                                          sync.Mutex
 	problem, maintenanceProblem, catalogProblem string
-	consumersProblem                            string
+	consumersProblem, schemasProblem            string
 	lostByName                                  map[string]lostObject
 	diskFullIn                                  time.Duration
 	// failedRead is the latest read that failed although its object is not known to be lost. Each check
@@ -77,7 +77,8 @@ func (m *Monitor) Status() *multiraftv1.RemoteStorageStatus {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.Problem, s.MaintenanceProblem = m.problem, cmp.Or(m.maintenanceProblem, m.catalogProblem, m.consumersProblem)
+	s.Problem = m.problem
+	s.MaintenanceProblem = cmp.Or(m.maintenanceProblem, m.catalogProblem, m.consumersProblem, m.schemasProblem)
 	s.DiskFullInMs = m.diskFullIn.Milliseconds()
 	return s
 }
@@ -90,6 +91,7 @@ func (m *Monitor) Run(ctx context.Context, groups ConsumerGroups) {
 	loops.Go(func() { m.watchDisk(ctx) })
 	loops.Go(func() { m.keepCatalogCurrent(ctx) })
 	loops.Go(func() { m.keepConsumersCurrent(ctx, groups) })
+	loops.Go(func() { m.keepSchemasCurrent(ctx) })
 	loops.Go(func() { m.repeat(ctx, &m.maintenanceProblem, m.maintain) })
 	m.repeat(ctx, &m.problem, m.checkBucket)
 }

@@ -106,6 +106,7 @@ func findDamagedFile(s *tiering.Storage, topicID uint64, index int) (*remoteform
 	}{
 		{remoteformat.CatalogName, len(p.Extents) > 0, decodesWith(remoteformat.DecodeCatalog)},
 		{remoteformat.ConsumersName, false, decodesWith(remoteformat.DecodeConsumers)},
+		{remoteformat.SchemasName, false, decodesWith(remoteformat.DecodeSchemas)},
 	} {
 		data, err := s.Files.Get(file.name)
 		switch {
