@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,11 +19,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
-
-const aclsPerRequest = 500
-
-// javaIPv6 is the only spelling of an IPv6 address that every Kafka release matches.
-var javaIPv6 = regexp.MustCompile(`^((0|[1-9a-f][0-9a-f]*)(:|$)){8}$`)
 
 // ACLResult describes the source's ACLs and users.
 type ACLResult struct {
@@ -70,35 +62,11 @@ func CopyACLs(ctx context.Context, c *clusters.Pair, isDryRun bool) (*ACLResult,
 		return result, nil
 	}
 
-	for chunk := range slices.Chunk(result.rules, aclsPerRequest) {
-		added, err := addACLs(ctx, c, chunk)
-		if err != nil {
-			return nil, err
-		}
-		result.Added += added
+	result.Added, err = c.AddACLs(ctx, result.rules)
+	if err != nil {
+		return nil, err
 	}
 	return result, nil
-}
-
-func addACLs(ctx context.Context, c *clusters.Pair, rules []acl.Rule) (added int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
-	defer cancel()
-
-	var add []*multiraftv1.AccessRule
-	for _, r := range rules {
-		add = append(add, &multiraftv1.AccessRule{
-			Principal: r.Principal,
-			Operation: r.Operation.String(),
-			Kind:      r.Kind.String(),
-			Name:      r.Name,
-			Prefixed:  r.Prefixed,
-			Deny:      r.Deny,
-			Host:      strings.TrimPrefix(r.Host, acl.AnyHost),
-		})
-	}
-
-	resp, err := c.Local.ChangeRules(ctx, add, nil)
-	return int(resp.GetAdded()), err
 }
 
 func planACLs(ctx context.Context, c *clusters.Pair) (*ACLResult, error) {
@@ -138,7 +106,7 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 
 	for _, resource := range resources {
 		for _, entry := range resource.ACLs {
-			rule, err := convertACL(resource, entry)
+			rule, err := clusters.ConvertACL(resource, entry)
 			subject := fmt.Sprintf("ACL %v %s %v on %v %s",
 				entry.PermissionType, entry.Principal, entry.Operation, resource.ResourceType, resource.ResourceName)
 
@@ -193,43 +161,6 @@ func withoutInternalPrefix(err error) error {
 		return errors.New(invalid.Reason)
 	}
 	return err
-}
-
-func convertACL(
-	resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL,
-) (r acl.Rule, err error) {
-	r = acl.Rule{
-		Principal: e.Principal,
-		Host:      e.Host,
-		Operation: acl.Operation(e.Operation),
-		Deny:      e.PermissionType != kmsg.ACLPermissionTypeAllow,
-		Pattern: acl.Pattern{
-			Resource: acl.Resource{Kind: acl.Kind(resource.ResourceType), Name: resource.ResourceName},
-			Prefixed: resource.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
-		},
-	}
-
-	err = checkDistinguishedName(r.Principal)
-	switch {
-	case err != nil:
-		return r, err
-	case !r.Prefixed && resource.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
-		return r, errors.New("the pattern type is neither LITERAL nor PREFIXED")
-	case !r.Deny && !isPortableHost(r.Host):
-		return r, fmt.Errorf("the host %q may match no client at the source", r.Host)
-	}
-
-	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
-		return r, err
-	}
-	return metadata.NormalizeNewRule(r)
-}
-
-// isPortableHost reports whether host also works in a source that compares hosts as text. Such a
-// source stores a CIDR range, but grants nothing for it.
-func isPortableHost(host string) bool {
-	addr, err := netip.ParseAddr(host)
-	return host == acl.AnyHost || err == nil && (addr.Is4() || !addr.Is4In6() && javaIPv6.MatchString(host))
 }
 
 // findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.

@@ -2,8 +2,6 @@ package mirror
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,8 +12,7 @@ import (
 )
 
 // backUpAndRestore restores "orders" in a new cluster, where it must be an equal, writable topic.
-// As with any topic, the restored log ends after its last record, at wantEnd.
-func (c *testCluster) backUpAndRestore(options backup.Options, wantEnd int64) *testCluster {
+func (c *testCluster) backUpAndRestore(options backup.Options) *testCluster {
 	c.t.Helper()
 	ctx := testkit.Context(c.t)
 	_, err := backup.Backup(ctx, c.Client, options)
@@ -27,8 +24,6 @@ func (c *testCluster) backUpAndRestore(options backup.Options, wantEnd int64) *t
 
 	want, err := c.Dump("orders")
 	testkit.Must(c.t, err)
-	want = strings.Replace(want, fmt.Sprintf(",%d)", c.firstPartition().GetHighWatermark()), fmt.Sprintf(",%d)",
-		wantEnd), 1)
 	if got, err := restored.Dump("orders"); got != want {
 		c.t.Fatalf("restored topic = %s, %v, want %s", got, err, want)
 	}
@@ -38,7 +33,7 @@ func (c *testCluster) backUpAndRestore(options backup.Options, wantEnd int64) *t
 		c.t.Fatalf("mirrors after the restore = %v, %v, want none", mirrors, err)
 	}
 
-	_, err = restored.AppendAt(ctx, "orders", 0, wantEnd, client.Record{})
+	_, err = restored.AppendAt(ctx, "orders", 0, c.firstPartition().GetHighWatermark(), client.Record{})
 	testkit.Must(c.t, err)
 	return restored
 }
@@ -49,9 +44,9 @@ func TestBackupContinuesAcrossPromotion(t *testing.T) {
 		here.awaitGroupState(groupReady)
 
 		options := backup.Options{Dir: t.TempDir(), Incremental: true}
-		here.backUpAndRestore(options, 4).wantCommitted("billing", 4)
+		here.backUpAndRestore(options).wantCommitted("billing", 6)
 		here.wantWorkingMirror(old)
-		here.backUpAndRestore(options, 13).wantCommitted("billing", 6)
+		here.backUpAndRestore(options).wantCommitted("billing", 6)
 	})
 }
 
@@ -60,7 +55,7 @@ func TestBackupContinuesAcrossMissedRange(t *testing.T) {
 	withGaps(t, 1, func(t *testing.T, old, here *testCluster, stop func()) {
 		withPoints := backup.Options{Dir: t.TempDir(), Keep: backup.KeepAll}
 		contiguous := backup.Options{Dir: t.TempDir(), Incremental: true}
-		here.backUpAndRestore(withPoints, 4)
+		here.backUpAndRestore(withPoints)
 		_, err := backup.Backup(t.Context(), here.Client, contiguous)
 		testkit.Must(t, err)
 
@@ -73,7 +68,7 @@ func TestBackupContinuesAcrossMissedRange(t *testing.T) {
 		here.follow(old, copier.Config{})
 		here.awaitProblem("orders", "offsets 6 to 7")
 		here.AwaitCopyOf(old, "orders")
-		here.backUpAndRestore(withPoints, 12)
+		here.backUpAndRestore(withPoints)
 
 		_, err = backup.Backup(t.Context(), here.Client, contiguous)
 		if !errors.Is(err, backup.ErrRetired) {

@@ -12,12 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
 // CheckResult counts the selected parts of the source, and lists what would not carry over.
@@ -25,6 +27,7 @@ type CheckResult struct {
 	Topics         int      `json:"topics"`
 	Partitions     int      `json:"partitions"`
 	Groups         int      `json:"groups"`
+	Queues         int      `json:"queues"`
 	ExcludedTopics []string `json:"excluded_topics"`
 	Findings
 }
@@ -34,12 +37,14 @@ type checker struct {
 	meta         *source.Metadata
 	mirrors      *multiraftv1.ListMirrorsResponse
 	result       CheckResult
+	omissions    clusters.Omissions
 	scanDeadline time.Time
 }
 
 // CheckConfig configures Check.
 type CheckConfig struct {
 	Topics, Groups clusters.Filter
+	Omissions      clusters.Omissions
 	// ScanTime limits the search for records above the size limits. 0 skips the search.
 	ScanTime time.Duration
 }
@@ -51,7 +56,8 @@ func Check(ctx context.Context, pair *clusters.Pair, cfg CheckConfig) (*CheckRes
 		return nil, err
 	}
 
-	c := &checker{Pair: pair, meta: meta, mirrors: mirrors}
+	cfg.Topics = cfg.Omissions.ApplyTo(cfg.Topics)
+	c := &checker{Pair: pair, meta: meta, mirrors: mirrors, omissions: cfg.Omissions}
 	c.result = CheckResult{ExcludedTopics: []string{}, Findings: newFindings()}
 	if cfg.ScanTime > 0 {
 		c.scanDeadline = time.Now().Add(cfg.ScanTime)
@@ -62,12 +68,13 @@ func Check(ctx context.Context, pair *clusters.Pair, cfg CheckConfig) (*CheckRes
 		return nil, err
 	}
 
-	c.result.addRisks(newInspector(pair, cfg.Groups, 0).inspect(ctx, meta, mirrors, mirrored).risks())
+	c.result.addRisks(newInspector(pair, cfg.Groups, cfg.Omissions, 0).inspect(ctx, meta, mirrors, mirrored).risks())
 	if err := c.checkGroups(ctx, cfg.Topics, cfg.Groups); err != nil {
 		c.result.addError("consumer groups", err)
 	}
 
 	c.checkCluster(ctx, topics)
+	c.checkPlan(ctx, cfg.Topics)
 	c.checkACLs(ctx)
 	return &c.result, ctx.Err()
 }
@@ -93,7 +100,7 @@ func (c *checker) selectTopics(filter clusters.Filter) (topics []*source.Topic, 
 
 	for _, name := range slices.Sorted(maps.Keys(c.meta.Topics)) {
 		switch {
-		case filter.SelectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
+		case filter.Selects(c.meta, name, isMirrored[name]):
 			topics = append(topics, c.meta.Topics[name])
 		case filter.Includes(name):
 			c.result.ExcludedTopics = append(c.result.ExcludedTopics, name)
@@ -195,8 +202,44 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter clus
 		}
 	}
 
-	c.result.merge(reviewShareGroups(ctx, c.Source, listed, topicFilter.Matches))
+	if !c.omissions.NoQueues {
+		c.checkQueues(c.Source.ReadQueues(ctx, listed), topicFilter)
+	}
 	return nil
+}
+
+func (c *checker) checkQueues(queues []source.Queue, topics clusters.Filter) {
+	for _, q := range queues {
+		if q.Err == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(q.Topics)), topics.Matches) {
+			continue
+		}
+
+		c.result.Queues++
+		config, settingsErr := share.ParseConfig(q.Settings)
+		err := cmp.Or(q.Err, q.PartialErr, settingsErr)
+		if name := config.DeadLetterTopic; err == nil && c.meta.Topics[name] != nil && !topics.Matches(name) {
+			c.result.addNote("queue "+q.Name, "its dead-letter topic "+name+" is not selected",
+				"select that topic too, or create it here")
+		}
+		if err != nil {
+			c.result.addProblem("queue "+q.Name, err.Error(), safety.FixOrOmitQueue.For(q.Name))
+		}
+	}
+}
+
+// checkPlan reports why the copier would refuse to start.
+func (c *checker) checkPlan(ctx context.Context, topics clusters.Filter) {
+	plan, err := c.PlanCopy(ctx, c.meta, c.mirrors,
+		clusters.PlanConfig{Omissions: c.omissions, Topics: topics.TopicsToCopy(c.meta, c.mirrors, false)})
+	if err != nil {
+		c.result.addError("ACLs and schemas", err)
+	}
+
+	for _, err := range plan.Obstacles {
+		if o, ok := errors.AsType[*copyplan.Obstacle](err); ok {
+			c.result.addProblem(string(o.Kind), o.Problem, strings.TrimPrefix(o.Error(), o.Problem+"; "))
+		}
+	}
 }
 
 func (c *checker) checkACLs(ctx context.Context) {

@@ -8,10 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -38,11 +40,13 @@ func (c *checker) checkCluster(ctx context.Context, topics []*source.Topic) {
 		return
 	}
 
-	if described, err := c.Source.DescribeBroker(ctx, broker, offsetRetentionSetting, autoCreateSetting); err != nil {
+	names := append([]string{autoCreateSetting}, settings.ClusterDefaultNames...)
+	if described, configured, err := c.Source.DescribeBroker(ctx, broker, names...); err != nil {
 		c.result.addNote("broker settings", "not checked: "+err.Error(), "at the source, allow the user to "+
 			"DescribeConfigs on the cluster, or compare "+offsetRetentionSetting+" and "+autoCreateSetting+" by hand")
 	} else {
 		c.result.merge(reviewBrokerSettings(described, defaults))
+		c.result.merge(reviewDefaults(configured, defaults))
 	}
 
 	c.checkDiskSpace(ctx, topics)
@@ -71,6 +75,25 @@ func reviewBrokerSettings(values map[string]string, local settings.ClusterDefaul
 	if values[autoCreateSetting] == "false" {
 		f.addNote(subject, autoCreateSetting+"=false, but by default this cluster creates a topic on its first use",
 			"start all nodes with --kafka-auto-create=false, unless they already have that flag")
+	}
+	return f
+}
+
+// reviewDefaults lists the cluster-wide defaults that an operator has set at the source, and that differ
+// here. A mirror copies none, because they would also change the other topics of this cluster.
+func reviewDefaults(configured map[string]string, local settings.ClusterDefaults) (f Findings) {
+	var differing []string
+	for _, name := range settings.ClusterDefaultNames {
+		// reviewBrokerSettings covers the retention of offsets.
+		if value, isSet := configured[name]; isSet && value != local[name] && name != offsetRetentionSetting {
+			differing = append(differing, usertext.Word(name+"="+value))
+		}
+	}
+
+	if len(differing) > 0 {
+		f.addNote("cluster-wide defaults", "some are set at the source and not here, and are not copied; "+
+			"mirrored topics keep the values that they have inherited",
+			"to adopt them, run mrctl cluster defaults "+strings.Join(differing, " "))
 	}
 	return f
 }

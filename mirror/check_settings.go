@@ -30,6 +30,10 @@ func (c *checker) checkSettings(ctx context.Context, topic string) {
 		return
 	}
 	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
+	if custom := clusters.CustomStrategies(described); len(custom) > 0 && !c.omissions.NoSettings {
+		c.result.addProblem("topic "+topic, strings.Join(custom, ", ")+" is not supported, which prevents a promotion",
+			safety.ChangeOrOmitSettings.For(topic))
+	}
 
 	if values, err := clusters.SettingsToCopy(described, c.mirrors); err == nil { // reviewSettings reports err
 		c.result.merge(reviewSubjects(ctx, c.Local, topic, topicsetting.SchemaRulesOfMap(values)))

@@ -58,7 +58,8 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 	refusedUntil := func(s *scene, fix func()) {
 		s.grantOrders()
-		s.run(copier.Config{})
+		s.cfg.Omissions = onlyRecords
+		s.run(copier.Config{Omissions: onlyRecords})
 		s.here.AwaitCopyOf(s.old, "orders")
 		_, err := Promote(s.t.Context(), s.asCopierUser(), s.cfg)
 		wantErrorWith(s.t, err, safety.ShowCoordinators.For(""))

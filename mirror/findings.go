@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
@@ -55,4 +56,11 @@ func (f *Findings) addRisks(risks safety.Risks) {
 func (f *Findings) merge(other Findings) {
 	f.Problems = append(f.Problems, other.Problems...)
 	f.Notes = append(f.Notes, other.Notes...)
+}
+
+func asNotes(review Findings) (notes safety.Risks) {
+	for _, f := range slices.Concat(review.Problems, review.Notes) {
+		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
+	}
+	return notes
 }

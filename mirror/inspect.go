@@ -23,6 +23,7 @@ type inspector struct {
 	groups      clusters.Filter // applies in addition to the copier's filter, or replaces it if it has Include
 	filters     storedFilters
 	resetGroups []string
+	omissions   clusters.Omissions
 	// writtenFor is how long a topic counts as being written after an end offset has moved.
 	writtenFor time.Duration
 
@@ -45,7 +46,9 @@ type inspection struct {
 	mirrors *multiraftv1.ListMirrorsResponse
 	topics  []*inspectedTopic
 	groups  clusters.GroupPairs
-	notes   safety.Risks // about consumer groups that are not copied
+	queues  []*clusters.QueuePair
+	plan    clusters.Plan // set only for a promotion
+	notes   safety.Risks  // about consumer groups that are not copied
 }
 
 type inspectedTopic struct {
@@ -56,10 +59,11 @@ type inspectedTopic struct {
 	settingsChange clusters.SettingsChange
 }
 
-func newInspector(c *clusters.Pair, groups clusters.Filter, writtenFor time.Duration) *inspector {
+func newInspector(c *clusters.Pair, groups clusters.Filter, o clusters.Omissions, writtenFor time.Duration) *inspector {
 	return &inspector{
 		Pair:       c,
 		groups:     groups,
+		omissions:  o,
 		filters:    storedFilters{},
 		writtenFor: writtenFor,
 		history:    map[convert.Partition]*partitionHistory{},
@@ -78,6 +82,7 @@ func (in *inspector) inspect(
 	}
 
 	in.inspectGroups(ctx, result)
+	in.inspectQueues(ctx, result)
 	bounded.ForEach(ctx, result.withOffsets(), func(ctx context.Context, _ int, t *inspectedTopic) error {
 		t.addError("cannot be described", in.readLocalTopic(ctx, t, mirrors))
 		t.addError("has settings that cannot be copied", in.readSettings(ctx, t, mirrors))
@@ -168,6 +173,9 @@ func (in *inspector) readSettings(
 
 	t.settingsChange = wanted.ChangeFrom(t.local.GetSettings(), t.local.GetCompacting())
 	t.HasSettings, t.ChangedSettings = true, t.settingsChange.Names
+	if !in.omissions.NoSettings {
+		t.UnsupportedSettings = wanted.Unsupported
+	}
 	return nil
 }
 

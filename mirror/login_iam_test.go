@@ -240,7 +240,13 @@ func migrateFromMockMSK(t *testing.T, login string) {
 	wantErrorWith(t, err, "wrong signature")
 
 	pair := openWith(mskSecretKey)
-	result, err := Check(t.Context(), pair, CheckConfig{ScanTime: time.Minute})
+	result, err := Check(t.Context(), pair, CheckConfig{})
+	testkit.Must(t, err)
+	wantFinding(t, result.Problems, "--no-protection")
+
+	cfg := testPromoteConfig()
+	cfg.Omissions.NoProtection = true
+	result, err = Check(t.Context(), pair, CheckConfig{Omissions: cfg.Omissions, ScanTime: time.Minute})
 	testkit.Must(t, err)
 	if len(result.Problems) > 0 || result.Topics != 1 || result.Groups != 1 {
 		t.Errorf("Check() = %+v, want one topic, one group and no problem", result)
@@ -250,9 +256,10 @@ func migrateFromMockMSK(t *testing.T, login string) {
 	wantFinding(t, result.Notes, "the source does not offer this request compare the sizes by hand")
 	wantFinding(t, result.Notes, "the source does not offer this request compare the ACLs and users by hand")
 
-	here.followPair(pair, copier.Config{Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	logger := slog.New(slog.NewTextHandler(t.Output(), nil))
+	here.followPair(pair, copier.Config{Omissions: cfg.Omissions, Logger: logger})
 	here.AwaitCopyOf(old, "orders")
-	_, err = Promote(t.Context(), pair, testPromoteConfig())
+	_, err = Promote(t.Context(), pair, cfg)
 	testkit.Must(t, err)
 	here.wantCommitted("billing", 1)
 }

@@ -128,6 +128,8 @@ func TestOAuthCopyOutlastsTokensAndOutage(t *testing.T) {
 		var log strings.Builder
 		stop := here.followPair(here.withSourceFile(file), copier.Config{
 			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+
+			Omissions: onlyRecords,
 		})
 
 		for range 3 {

@@ -40,13 +40,16 @@ func startWithAuthorization(t *testing.T, acls ...*multiraftv1.AccessRule) *test
 	return c
 }
 
-// copierAuditLines returns the audit log's lines for requests of copierUser.
-func (c *testCluster) copierAuditLines() (lines string) {
+func (c *testCluster) auditLog() string {
 	c.t.Helper()
 	log, err := os.ReadFile(c.Nodes.Configs[1].AuditLog)
 	testkit.Must(c.t, err)
+	return string(log)
+}
 
-	for line := range strings.Lines(string(log)) {
+// copierAuditLines returns the audit log's lines for requests of copierUser.
+func (c *testCluster) copierAuditLines() (lines string) {
+	for line := range strings.Lines(c.auditLog()) {
 		if strings.Contains(line, fmt.Sprintf(`"who":"User:%s"`, copierUser)) {
 			lines += line
 		}
@@ -80,11 +83,16 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 			client.Allow(copierUser, "read", "topic:orders"),
 			client.Allow(copierUser, "describe-configs", "topic:orders"),
 			client.Allow(copierUser, "describe", "topic:"+source.OffsetsTopic),
+			client.Allow(copierUser, "describe", "topic:"+source.SchemasTopic),
+			client.Allow(copierUser, "describe", "cluster"),
+			client.Allow(copierUser, "describe", "group:jobs"),
+			client.Allow(copierUser, "describe-configs", "group:jobs"),
 			client.Allow(copierUser, "describe", "group:billing"))
 		here := startWithAuthorization(t,
 			client.Allow(copierUser, "alter", "cluster"),
 			client.Allow(copierUser, "all", "topic:orders"),
 			client.Allow(copierUser, "read", "group:billing"),
+			client.Allow(copierUser, "all", "group:jobs"),
 			client.Allow(copierUser, "describe", "topic:*"),
 			client.Allow(copierUser, "describe", "group:*"))
 		auditLines := func() string { return old.copierAuditLines() + here.copierAuditLines() }
@@ -98,6 +106,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		old.produceWithGaps()
 		here.AwaitCopyOf(old, "orders")
 		old.deleteRecords(2)
+		old.createQueueAtStart("jobs", "orders")
 		old.configureOrders(map[string]string{"retention.ms": "7200000"})
 		testkit.AdvanceClock(t, copier.SettingsInterval+copier.RoundInterval)
 
@@ -105,6 +114,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		for i := range int64(12) {
 			old.produceWithGaps()
 			old.commit("billing", 6*i)
+			old.finishJobs("jobs", 1)
 			testkit.AdvanceClock(t, copier.RoundInterval)
 		}
 
@@ -127,6 +137,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 			`"operation":"alter-topic"`:    1,
 			`"operation":"delete-records"`: 1,
 			`"operation":"promote-mirror"`: 1,
+			`"operation":"reset-queue"`:    1,
 			`"decision":"refused"`:         0,
 		} {
 			if got := strings.Count(lines, text); got != want {

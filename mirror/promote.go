@@ -25,6 +25,7 @@ type PromoteConfig struct {
 	Groups clusters.Filter
 	// ResetGroups names consumer groups whose own offsets are replaced by the source's.
 	ResetGroups []string
+	Omissions   clusters.Omissions
 	// DryRun makes the call change nothing, and return the risks instead of an UnsafeError.
 	DryRun bool
 
@@ -75,7 +76,7 @@ func Promote(ctx context.Context, c *clusters.Pair, cfg PromoteConfig) (*Promoti
 }
 
 func (p *promoter) risksWithNotes(ctx context.Context, found *assessment) safety.Risks {
-	return slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found), asNotes(p.reviewSubjects(ctx, found)))
+	return slices.Concat(found.allRisks, asNotes(p.reviewSubjects(ctx, found)))
 }
 
 // ForcePromoteWithSource is like Promote, but gives up the obstacles instead of waiting for them.
@@ -90,7 +91,7 @@ func ForcePromoteWithSource(ctx context.Context, c *clusters.Pair, cfg PromoteCo
 		return nil, err
 	}
 
-	risks := slices.Concat(found.allRisks, p.adjust(ctx, found.inspection), p.shareGroupNotes(ctx, found))
+	risks := slices.Concat(found.allRisks, p.adjust(ctx, found.inspection))
 	return forcePromote(ctx, c.Local, found.selected(), risks)
 }
 
@@ -108,6 +109,9 @@ func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) 
 	}
 
 	risks := reportedRisks(clusters.Following(selected), mirrors, len(cfg.Topics) == 0, cfg.ExcludeTopics)
+	if len(clusters.Following(selected)) > 0 && !cfg.Omissions.NoSchemas {
+		risks = append(risks, risksOfUnselectedSchemas(mirrors, selected)...)
+	}
 	if cfg.DryRun {
 		return newPromotion(selected, risks), nil
 	}

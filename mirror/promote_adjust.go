@@ -10,9 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 )
 
-// adjust copies the settings, committed offsets and deletions that the copier has not copied yet, so
-// that applications can start as soon as the promotion returns. It returns what it could not copy.
+// adjust copies the ACLs, settings, committed offsets, queues and deletions that the copier has not
+// copied yet, so that applications can start as soon as the promotion returns. It returns what it
+// could not copy.
 func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Risks) {
+	if err := p.Protect(ctx, r.plan); err != nil {
+		failed = append(failed, clusters.RiskOfError("the source's DENY ACLs cannot be copied", "", err))
+	}
+
 	topics := r.following()
 	errs := bounded.ForEach(ctx, topics, func(ctx context.Context, _ int, t *inspectedTopic) error {
 		return p.CopySettings(ctx, t.GetTopicId(), t.settingsChange)
@@ -29,7 +34,7 @@ func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Ris
 	isIncomplete := func(p safety.Partition) bool { return !p.IsCompared || p.End != p.SourceEnd }
 	for _, t := range r.topics {
 		if !t.GetPromoted() && (t.source == nil || slices.ContainsFunc(t.Observation.Partitions, isIncomplete)) {
-			return append(failed, keptOffsetRisks(r)...)
+			return slices.Concat(failed, p.copyQueues(ctx, r, false), keptOffsetRisks(r))
 		}
 	}
 
@@ -39,14 +44,14 @@ func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Ris
 	for _, name := range slices.Sorted(maps.Keys(errByGroup)) {
 		failed = append(failed, riskOfGroupError(name, errByGroup[name]))
 	}
-	return append(failed, p.followDeletions(ctx, topics)...)
+	return slices.Concat(failed, p.copyQueues(ctx, r, true), p.followDeletions(ctx, topics))
 }
 
 // keptOffsetRisks returns the differences in committed offsets, as obstacles.
 func keptOffsetRisks(r *inspection) (kept safety.Risks) {
 	for _, t := range r.following() {
 		withoutSettings := t.Observation
-		withoutSettings.ChangedSettings = nil
+		withoutSettings.ChangedSettings, withoutSettings.Queues = nil, nil
 		for _, risk := range safety.Assess(t.MirroredTopic, &withoutSettings) {
 			if risk.Severity == safety.Adjustable {
 				risk.Severity = safety.Pending

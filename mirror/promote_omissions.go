@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -34,7 +35,7 @@ func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
 			return f.SelectsNewTopic(r.meta, name)
 		})
 		switch {
-		case p.cfg.ExcludeTopics.Match(name), !isSelected:
+		case p.cfg.ExcludeTopics.Match(name), !isSelected, name == source.SchemasTopic && p.cfg.Omissions.NoSchemas:
 			excluded = append(excluded, name)
 		case skipped[name] != nil:
 			risks = append(risks, risksOfSkipped(skipped[name])...)
@@ -119,7 +120,7 @@ func reportedRisks(
 		add("recent records, commits and settings may be missing", fmt.Sprintf(
 			"the source was not read, and the copied committed offsets are %v old", offsetsAge.Round(time.Second)))
 	} else {
-		add("consumer groups may have old offsets or none", "no copier has reported that it has copied them")
+		add("consumer groups and queues may have old offsets or none", "no copier has reported that it has copied them")
 	}
 
 	// The reports do not show which topics a consumer group reads.

@@ -425,7 +425,8 @@ func TestPromoteWaitsForCoordinators(t *testing.T) {
 		meta, err := c.Source.Metadata(s.t.Context(), 0)
 		testkit.Must(s.t, err)
 		mirrors := s.status()
-		found := newInspector(c, clusters.Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
+		found := newInspector(c, clusters.Filter{}, clusters.Omissions{}, 0).
+			inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
 		wantText(s.t, found.risks().Obstacles(), "a group coordinator is down: topic __consumer_offsets, partition 1")
 	})
 }

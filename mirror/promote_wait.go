@@ -31,7 +31,7 @@ type assessment struct {
 }
 
 func newPromoter(c *clusters.Pair, cfg PromoteConfig, writtenFor time.Duration) *promoter {
-	in := newInspector(c, cfg.Groups, writtenFor)
+	in := newInspector(c, cfg.Groups, cfg.Omissions, writtenFor)
 	in.resetGroups = cfg.ResetGroups
 	return &promoter{inspector: in, cfg: cfg, deadline: time.Now().Add(cfg.Quiet + cfg.Timeout)}
 }
@@ -56,7 +56,7 @@ func (p *promoter) assess(ctx context.Context) (*assessment, error) {
 	}
 
 	found := &assessment{inspection: p.inspect(ctx, meta, mirrors, selected)}
-	found.allRisks = found.risks()
+	found.allRisks = append(found.risks(), p.risksOfPlan(ctx, found.inspection)...)
 	if len(p.cfg.Topics) == 0 {
 		found.allRisks = append(found.allRisks, p.risksOfUnmirrored(found.inspection)...)
 	}

@@ -184,7 +184,6 @@ func TestBackFixesWork(t *testing.T) {
 		"queue": func(s *scene) {
 			s.old.createQueue("jobs")
 			s.migrateAndWrite()
-			s.here.createQueue("jobs")
 			s.wantFix(s.runBack().Notes, "kafka-share-groups.sh --reset-offsets --to-latest --execute")
 
 			ends := map[uint32]int64{0: s.old.firstPartition().GetHighWatermark()}

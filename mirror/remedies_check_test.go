@@ -144,22 +144,6 @@ func TestCheckFixesWork(t *testing.T) {
 			s.exceedDisk()
 			s.wantSolved(s.runCheck(s.selecting("events")).Findings, "too little")
 		},
-		"share group with members": func(s *scene) {
-			s.old.createQueue("jobs")
-			worker, err := kgo.NewClient(kgo.SeedBrokers(s.old.Nodes.Configs[1].KafkaAddrs...),
-				kgo.Dialer(testkit.NetworkOf(s.t).DialContext), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("orders"))
-			testkit.Must(s.t, err)
-			s.t.Cleanup(worker.Close)
-			testkit.Must(s.t, worker.PollFetches(testkit.Context(s.t)).Err())
-			wantFinding(s.t, s.runCheck(CheckConfig{}).Notes, "stop them and run mrctl mirror check")
-
-			worker.MarkAcks(kgo.AckAccept)
-			testkit.Must(s.t, worker.FlushAcks(s.t.Context()))
-			worker.Close()
-			result := s.runCheck(CheckConfig{})
-			s.wantSolved(result.Findings, "still has members")
-			s.wantFix(result.Notes, "--partition 0 --to 2 jobs")
-		},
 	})
 }
 
@@ -218,24 +202,24 @@ func TestCheckPermissionFixesWork(t *testing.T) {
 			s.grant("describe", "cluster")
 			s.wantFix(s.checkAsCopier().Problems, "Describe the group, or leave it out with --exclude-group")
 
-			without := CheckConfig{Groups: clusters.Filter{Exclude: patterns(s.t, "billing")}}
+			without := CheckConfig{Omissions: onlyRecords, Groups: clusters.Filter{Exclude: patterns(s.t, "billing")}}
 			s.wantSolved(s.checkWith(s.asCopierUser(), without).Findings, "billing")
 			s.grant("describe", "group:billing")
 			s.wantSolved(s.checkAsCopier().Findings, "billing")
 		},
-		"share group": func(s *scene) {
-			s.old.commit("billing", 1) // starts the coordinators, which list the share groups
+		"queue": func(s *scene) {
+			s.old.commit("billing", 1) // waits for the coordinators, which list the queues
 			s.old.deleteGroup("billing")
 			s.old.createQueue("jobs")
 			s.grantOrders()
 			s.grant("describe", "cluster")
-			s.wantFix(s.checkAsCopier().Problems, "with --group for this group, as a user who may Describe it")
+			s.wantFix(s.checkAsCopier().Problems, "--no-queues")
 
 			s.grant("describe", "group:jobs")
-			groups := clusters.Filter{Include: patterns(s.t, "jobs")}
-			result := s.checkWith(s.asCopierUser(), CheckConfig{Groups: groups})
-			s.wantSolved(result.Findings, "unknown")
-			s.wantFix(result.Notes, "mrctl queue create --topic orders jobs")
+			wantFinding(s.t, s.checkAsCopier().Problems, "needs DescribeConfigs on the group")
+
+			s.grant("describe-configs", "group:jobs")
+			s.wantSolved(s.checkAsCopier().Findings, "jobs")
 		},
 	})
 }
@@ -246,7 +230,7 @@ func (s *scene) selecting(topic string) CheckConfig {
 
 func (s *scene) checkAsCopier() *CheckResult {
 	s.t.Helper()
-	return s.checkWith(s.asCopierUser(), CheckConfig{})
+	return s.checkWith(s.asCopierUser(), CheckConfig{Omissions: onlyRecords})
 }
 
 // grant gives copierUser a permission at the source.

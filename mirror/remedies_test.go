@@ -17,6 +17,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -109,11 +110,6 @@ var remedyCases = map[string]func(s *scene){
 	"FollowAgainOrMove/resync": func(s *scene) {
 		s.writeAfterPromotion()
 		s.resync()
-		s.finish()
-	},
-	"FollowAgainOrMove/existing": func(s *scene) {
-		s.writeAfterPromotion()
-		s.run(copier.Config{Existing: true})
 		s.finish()
 	},
 	"FollowAgainOrMove/exclude": func(s *scene) {
@@ -315,6 +311,44 @@ var remedyCases = map[string]func(s *scene){
 		s.cfg.Groups.Exclude = patterns(s.t, "billing")
 		s.mustPromote()
 	},
+	"FixOrOmitQueue/fix": func(s *scene) {
+		s.takeQueueName()
+		s.here.deleteGroup("jobs")
+		s.finish()
+		s.here.wantJobs("jobs", "a", "b", "writable")
+	},
+	"FixOrOmitQueue/exclude": func(s *scene) {
+		s.takeQueueName()
+		s.cfg.Groups.Exclude = patterns(s.t, "jobs")
+		s.mustPromote()
+	},
+	"FixOrOmitQueue/omit": func(s *scene) {
+		s.takeQueueName()
+		s.cfg.Omissions.NoQueues = true
+		s.mustPromote()
+	},
+	"CopyOrOmitQueue/copy": func(s *scene) {
+		s.createOwnQueue()
+		s.run(copier.Config{})
+		s.finish()
+		s.here.wantJobs("jobs", "a", "b", "writable")
+	},
+	"CopyOrOmitQueue/omit": func(s *scene) {
+		s.createOwnQueue()
+		s.cfg.Omissions.NoQueues = true
+		s.finish()
+		s.here.wantJobs("jobs", "writable")
+	},
+	"ChangeOrOmitSettings/change": func(s *scene) {
+		s.useCustomStrategy()
+		s.old.configureOrders(map[string]string{topicsetting.ValueSubjectStrategy: "TopicNameStrategy"})
+		s.mustPromote()
+	},
+	"ChangeOrOmitSettings/omit": func(s *scene) {
+		s.useCustomStrategy()
+		s.cfg.Omissions.NoSettings = true
+		s.mustPromote()
+	},
 	"NameGroups/start": func(s *scene) {
 		cfg := s.loseGroupFilter()
 		s.run(cfg)
@@ -347,7 +381,8 @@ func TestPermissionRemediesWork(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
-		old := startWithAuthorization(t, client.Allow(copierUser, "describe", "topic:orders"))
+		old := startWithAuthorization(t, client.Allow(copierUser, "describe", "topic:*"),
+			client.Allow(copierUser, "describe", "cluster"))
 		here := startWithAuthorization(t, client.Allow(copierUser, "alter", "cluster"),
 			client.Allow(copierUser, "describe", "topic:*"), client.Allow(copierUser, "describe", "group:*"))
 		old.createTopic("orders", 1)
@@ -447,6 +482,33 @@ func (s *scene) fallBehindSource() {
 	s.old.commit("billing", 2)
 	s.awaitFinding(safety.ReplaceOffsets.For("billing"))
 	s.wantRefusal(safety.ReplaceOffsets.For("billing"))
+}
+
+// takeQueueName gives a consumer group here the name of a queue at the source.
+func (s *scene) takeQueueName() {
+	s.here.commit("jobs", 0)
+	s.old.createQueueAtStart("jobs", "orders")
+	s.awaitFinding(safety.FixOrOmitQueue.For("jobs"))
+	wantText(s.t, s.forceDryRun().Obstacles, "queue jobs cannot be copied")
+	s.wantRefusal("queue jobs cannot be copied", safety.FixOrOmitQueue.For("jobs"))
+}
+
+// createOwnQueue creates a queue in both clusters that no copier copies. It starts at the end here.
+func (s *scene) createOwnQueue() {
+	s.run(copier.Config{Omissions: clusters.Omissions{NoQueues: true}})
+	s.old.createQueueAtStart("jobs", "orders")
+	s.wait(2 * time.Second)
+	s.here.createQueue("jobs")
+	s.wantRefusal(safety.CopyOrOmitQueue.For("jobs"))
+}
+
+func (s *scene) useCustomStrategy() {
+	s.rewriteResponses("TopicRecordNameStrategy", "com.example.OwnStrategy")
+	s.old.configureOrders(map[string]string{
+		topicsetting.ValueSchemaValidation: "true", topicsetting.ValueSubjectStrategy: "TopicRecordNameStrategy",
+	})
+	s.wantAdvice(safety.ChangeOrOmitSettings)
+	s.wantFix(s.runCheck(CheckConfig{}).Problems, "--no-settings")
 }
 
 func (s *scene) takeGroupName() {

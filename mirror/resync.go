@@ -178,7 +178,8 @@ func (r *resync) addNotes(ctx context.Context) error {
 			return t.GetTopicId() == r.described.GetTopicId()
 		}) {
 			add("queue "+q.GetGroup(), "the queue loses its delivery state in the topic",
-				"add the topic again with mrctl queue alter, and set its position with mrctl queue reset")
+				"unless the copier copies this queue from the source, add the topic again with mrctl queue alter, "+
+					"and set its position with mrctl queue reset")
 		}
 	}
 	return err

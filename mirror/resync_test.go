@@ -44,9 +44,6 @@ func TestResyncSavesFromFirstDifference(t *testing.T) {
 			s.here.commit(group, offset)
 		}
 
-		s.run(copier.Config{Existing: true})
-		s.awaitFinding("differ at offset 123")
-
 		replaced := s.here.describe("orders").GetTopicId()
 		plan, saved := s.resync()
 		s.wantDifference(plan, 123)
@@ -61,6 +58,26 @@ func TestResyncSavesFromFirstDifference(t *testing.T) {
 			s.t.Errorf("offsets of shared, early and late = %v, want [130 100 123]", got)
 		}
 	})
+}
+
+func TestExistingNamesFirstDifference(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.mustPromote()
+		s.here.Produce("orders", numbered("lost", 500)...)
+		s.old.Produce("orders", numbered("new", 600)...)
+
+		s.markReturned()
+		s.run(copier.Config{Existing: true})
+		s.awaitFinding("differ at offset 2")
+	})
+}
+
+// markReturned records that the applications of "orders" are at the source again, so that a copier may
+// make the topic follow it.
+func (s *scene) markReturned() {
+	cut := &multiraftv1.MirrorCut{TopicId: s.here.describe("orders").GetTopicId()}
+	req := &multiraftv1.PromoteMirrorsRequest{Cuts: []*multiraftv1.MirrorCut{cut}, Returned: true}
+	testkit.Must(s.t, s.here.Mirrors().Promote(s.t.Context(), req))
 }
 
 func TestRunRecordsFirstDifference(t *testing.T) {
@@ -85,9 +102,10 @@ func TestExistingRefusesCompactedDifference(t *testing.T) {
 		s.old.Produce("orders", "c", "c")
 		s.old.awaitRecordCount(3)
 
+		s.wantRefusal("after the cut")
+		s.markReturned()
 		s.run(copier.Config{Existing: true})
 		s.awaitFinding("differ at offset 2")
-		s.wantRefusal("after the cut")
 
 		plan, saved := s.resync()
 		s.wantDifference(plan, 2)

@@ -220,6 +220,13 @@ func TestExistingSwitchesOverAndBack(t *testing.T) {
 			}
 
 			stop()
+			stop = standby.follow(primary, copier.Config{Existing: true})
+			testkit.AdvanceClock(t, 2*copier.RoundInterval)
+			if standby.describe("orders").GetFollowing() {
+				t.Fatal("the restarted copier has undone the promotion")
+			}
+
+			stop()
 			primary, standby = standby, primary
 		}
 	})

@@ -87,8 +87,9 @@ var Table = []Row{
 	},
 	{
 		Kind: Defaults, Flag: "--no-defaults",
-		Routes:     [RouteCount]Treatment{Copied, Omitted, Omitted, Copied, Copied, Omitted, Copied},
-		WhyOmitted: "they would change the target's other topics and consumer groups",
+		Routes: [RouteCount]Treatment{Copied, Omitted, Omitted, Copied, Copied, Omitted, Copied},
+		WhyOmitted: "they would change the target's other topics and consumer groups; a copied topic keeps the " +
+			"values that it has inherited, and mrctl mirror check lists the defaults that differ",
 	},
 	{
 		Kind:       ProducerState,

@@ -33,6 +33,7 @@ func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
 	case o == nil:
 		a.assessReport()
 	case t.GetReturned():
+		a.risks = append(a.risks, o.Errors...)
 		a.add(Blocker, "has gone back to the source", "it has not followed the source since mrctl mirror back",
 			FollowAgain)
 	case t.GetPromoted():
@@ -46,6 +47,7 @@ func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
 		a.assessPartitions(o)
 		a.assessSettings(o)
 		a.assessGroups(o)
+		a.risks = append(a.risks, AssessQueues(a.name, o.Queues)...)
 	}
 
 	for i := range a.risks {
@@ -291,6 +293,11 @@ func (a *assessment) addTransaction(p *Partition, ends string) {
 }
 
 func (a *assessment) assessSettings(o *Observation) {
+	if len(o.UnsupportedSettings) > 0 {
+		a.add(Blocker, "would validate schemas with TopicNameStrategy, which can reject its producers",
+			strings.Join(o.UnsupportedSettings, ", ")+" is not supported", ChangeOrOmitSettings)
+	}
+
 	switch {
 	case !o.HasSettings:
 		a.addUnknown(o, "the source's settings")

@@ -14,9 +14,26 @@ type Observation struct {
 
 	HasSettings     bool
 	ChangedSettings []string // names of the settings whose values differ
+	// UnsupportedSettings holds, as NAME=VALUE, the source's settings that the topic needs and cannot have.
+	UnsupportedSettings []string
 
 	HasGroups bool
 	Groups    []Group // the selected consumer groups with offsets in the topic, in either cluster
+	Queues    []Queue // the selected queues that read the topic in either cluster, or may do so
+}
+
+// Queue compares a share group of the source with its copy, in one topic.
+type Queue struct {
+	Name             string
+	HasSourceMembers bool
+	// Error is why the queue cannot be read or copied, or empty.
+	Error         string
+	NeedsOperator bool // to end the error
+	// HasOwnPosition is true if the queue reads the topic here, but not from a copied position.
+	HasOwnPosition bool
+	// IsOutdated is true if the copy is missing, has other settings, or would skip unfinished jobs. A
+	// copy that would only repeat jobs does not count.
+	IsOutdated bool
 }
 
 // Partition describes both logs of a partition.

@@ -17,8 +17,8 @@ const (
 	ResyncOrKeep Remedy = Resync + ". To keep the topic as it is instead, run `mrctl mirror promote %s --force`"
 	// FollowAgain is for a topic that does not follow the source, but has the name of a source topic.
 	FollowAgain Remedy = "if the source has the current records, run `mrctl mirror resync %s --source FILE`, " +
-		"or mrctl mirror run with --existing if the source only continues this log. " +
-		"Otherwise leave the topic out with --exclude-topic"
+		"or mrctl mirror run with --existing if the source only continues this log, and the topic was not " +
+		"promoted here or has gone back. Otherwise leave the topic out with --exclude-topic"
 	FollowAgainOrMove Remedy = FollowAgain + ", move the remaining producers, and produce their records again here"
 	CheckSource       Remedy = "check bootstrap.servers. If the source was rebuilt, " + Resync
 	KeepOrDelete      Remedy = "keep the topic with `mrctl mirror promote %s --force`, or run `mrctl topic delete %s`"
@@ -51,8 +51,13 @@ const (
 	AdvanceOrExclude Remedy = "if the group was rewound here after the promotion, leave the topic out with " +
 		"--exclude-topic. If it went on at the source, stop the consumers here and promote with `--reset-group %s`"
 	FixOrExcludeGroup Remedy = "fix the cause, or leave the consumer group out with --exclude-group"
-	NameGroups        Remedy = "start mrctl mirror run, or select the consumer groups with --group"
-	Finalize          Remedy = "upgrade all nodes, then run mrctl cluster finalize"
+	FixOrOmitQueue    Remedy = "fix the cause, leave the queue out with --exclude-group, or pass --no-queues " +
+		"to give up all queues"
+	CopyOrOmitQueue Remedy = "start mrctl mirror run, which replaces the queue's position, " +
+		"or pass --no-queues to keep it"
+	ChangeOrOmitSettings Remedy = "change the setting at the source, or pass --no-settings to give it up"
+	NameGroups           Remedy = "start mrctl mirror run, or select the consumer groups with --group"
+	Finalize             Remedy = "upgrade all nodes, then run mrctl cluster finalize"
 )
 
 // For returns the advice for a topic or a consumer group, with its commands quoted for a shell.

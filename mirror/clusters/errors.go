@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -23,6 +24,7 @@ var (
 	errNoCommonRecord     = errors.New("the source no longer has any of the last records of the partition")
 	ErrOpenTransaction    = errors.New("the topic has an open transaction in this cluster")
 	ErrLocalTopicReplaced = errors.New("the topic was deleted and created again in this cluster")
+	errQueueExists        = errors.New("this cluster has a queue of that name, which reads other topics")
 	errSourceTransaction  = errors.New("the source has an open transaction there")
 )
 
@@ -49,6 +51,8 @@ func Diagnose(err error) Diagnosis {
 	_, isInvalidSetting := errors.AsType[*settings.InvalidSettingError](err)
 
 	switch {
+	case is(copyplan.ErrRefused, errQueueExists):
+		return permanent(safety.FixCause)
 	case IsDiverged(err), is(errNoCommonRecord):
 		return permanent(safety.Resync)
 	case is(convert.ErrSourceBehind, ErrExtraPartitions):

@@ -1,6 +1,7 @@
 package clusters
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 
@@ -57,6 +58,31 @@ func (f Filter) Includes(name string) bool { return len(f.Include) == 0 || f.Inc
 func (f Filter) SelectsNewTopic(meta *source.Metadata, name string) bool {
 	isExactName := func(text string) bool { return text == name || text == regexp.QuoteMeta(name) }
 	return f.Matches(name) && (!meta.IsOperational(name) || slices.ContainsFunc(f.Include.texts(), isExactName))
+}
+
+// TopicsToCopy returns the sorted names of the source topics whose records a copier with the filter f
+// may copy. That includes promoted topics only if they may follow the source again.
+func (f Filter) TopicsToCopy(
+	meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse, withPromoted bool,
+) (names []string) {
+	mirrored := map[string]*multiraftv1.MirroredTopic{}
+	for _, t := range mirrors.GetTopics() {
+		mirrored[t.GetName()] = t
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(meta.Topics)) {
+		t := mirrored[name]
+		isFinished := t.GetPromoted() && t.GetSource().GetClusterId() == meta.ClusterID && !withPromoted
+		if f.Selects(meta, name, t != nil) && !isFinished {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Selects reports whether f selects a topic of the source.
+func (f Filter) Selects(meta *source.Metadata, name string, isMirrored bool) bool {
+	return f.Matches(name) && (isMirrored || f.SelectsNewTopic(meta, name))
 }
 
 // ToStored returns nil if f is too large to be stored with a topic.

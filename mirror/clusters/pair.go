@@ -3,6 +3,7 @@ package clusters
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
@@ -13,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 const (
@@ -28,6 +30,8 @@ type Pair struct {
 	Local           *client.Client
 	readLimiter     *rate.Limiter
 	conversionSlots *semaphore.Weighted
+	// storesAppendTimes is set once ListMirrors has seen a cluster version that accepts them.
+	storesAppendTimes atomic.Bool
 }
 
 // NewPair returns the Pair for two clients. kafka must come from package source, which
@@ -60,7 +64,11 @@ func (c *Pair) DescribeBoth(ctx context.Context) (*source.Metadata, *multiraftv1
 
 // ListMirrors returns the mirrored topics of this cluster.
 func (c *Pair) ListMirrors(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
-	return ListMirrors(ctx, c.Local)
+	mirrors, err := ListMirrors(ctx, c.Local)
+	if err == nil {
+		c.storesAppendTimes.Store(raftcore.Version(mirrors.GetClusterVersion()).Has(raftcore.FeatureCompleteCopies))
+	}
+	return mirrors, err
 }
 
 // ListMirrors returns the mirrored topics of the cluster local. It refuses a cluster whose version

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -21,6 +22,7 @@ import (
 type TopicSettings struct {
 	Values       map[string]string
 	IsCompacting bool
+	Unsupported  []string // the result of CustomStrategies
 }
 
 // WantedSettings reads the settings of a source topic, and returns those that its copy must have.
@@ -37,11 +39,34 @@ func (c *Pair) WantedSettings(
 
 	wanted.Values, err = SettingsToCopy(described.Configs, cluster)
 	policy := settings.SplitList(wanted.Values[topicsetting.CleanupPolicy])
-	wanted.IsCompacting = slices.Contains(policy, metadata.CompactPolicy)
-	described.UnknownTags.Each(func(tag uint32, _ []byte) {
-		wanted.IsCompacting = wanted.IsCompacting && tag != settings.CompactionOffTag
-	})
+	wanted.IsCompacting = slices.Contains(policy, metadata.CompactPolicy) &&
+		!kafkatag.CompactionOff.IsIn(&described.UnknownTags)
+	wanted.Unsupported = CustomStrategies(described.Configs)
 	return wanted, err
+}
+
+// CustomStrategies returns, as NAME=VALUE, the subject strategies that a topic's schema validation
+// uses and this cluster lacks. The copy has TopicNameStrategy, which can reject the topic's producers.
+func CustomStrategies(described []kmsg.DescribeConfigsResponseResourceConfig) (found []string) {
+	described = slices.DeleteFunc(slices.Clone(described), func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+		return c.Value == nil
+	})
+
+	var rules topicsetting.SchemaRules
+	for _, c := range described {
+		rules.Apply(c.Name, *c.Value)
+	}
+
+	for _, c := range described {
+		part := topicsetting.RecordValue
+		if c.Name == topicsetting.KeySubjectStrategy || c.Name == topicsetting.RedpandaKeySubjectStrategy {
+			part = topicsetting.RecordKey
+		}
+		if rules.Parts[part].IsValidated && topicsetting.IsCustomStrategy(c.Name, *c.Value) {
+			found = append(found, c.Name+"="+*c.Value)
+		}
+	}
+	return found
 }
 
 // SettingsToCopy returns the effective values of the settings that take effect here, normalized as
@@ -86,7 +111,7 @@ type SettingsChange struct {
 
 // ChangeFrom returns the change that gives a topic the settings s.
 func (s TopicSettings) ChangeFrom(current []*multiraftv1.TopicSetting, isCompacting bool) SettingsChange {
-	change := SettingsChange{TopicSettings: TopicSettings{maps.Clone(s.Values), s.IsCompacting}}
+	change := SettingsChange{TopicSettings: TopicSettings{Values: maps.Clone(s.Values), IsCompacting: s.IsCompacting}}
 	for _, c := range current {
 		if s.Values[c.GetName()] == c.GetValue() {
 			delete(change.Values, c.GetName())

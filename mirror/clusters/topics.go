@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -42,6 +43,23 @@ func Following(topics []*multiraftv1.MirroredTopic) []*multiraftv1.MirroredTopic
 	return slices.DeleteFunc(slices.Clone(topics), (*multiraftv1.MirroredTopic).GetPromoted)
 }
 
+// AppendMillis returns the append time for the copy of an item, or 0 for the current time. A record
+// then never counts as older here than at the source.
+func (c *Pair) AppendMillis(it convert.Item, sourceRetainsByTimestamp bool) int64 {
+	storedAt, hasAppendTime := client.StoredAt(it.Source.LeaderEpoch)
+	switch {
+	case !c.storesAppendTimes.Load():
+		return 0
+	case it.Batch == nil:
+		return 1 // append times never decrease, so a gap takes that of the batch before it
+	case sourceRetainsByTimestamp:
+		return max(0, it.Source.MaxTimestampMillis)
+	case hasAppendTime:
+		return storedAt.UnixMilli() + 999 // the source has rounded it down to the second
+	}
+	return 0
+}
+
 // AppendGap advances the end of a partition without storing records.
 func (c *Pair) AppendGap(ctx context.Context, topicID uint64, partition uint32, from, to int64) error {
 	return c.Local.Mirrors().Append(ctx, 0, []*multiraftv1.AppendItem{{
@@ -50,5 +68,6 @@ func (c *Pair) AppendGap(ctx context.Context, topicID uint64, partition uint32, 
 		Content:        &multiraftv1.AppendItem_SkipTo{SkipTo: to},
 		ExpectedOffset: &from,
 		KeepOffsets:    true,
+		AppendTimeMs:   c.AppendMillis(convert.Item{}, false),
 	}})
 }

@@ -20,6 +20,7 @@ const offsetMax = 1 << 60
 const (
 	lengthAt          = 8
 	lengthEnd         = 12
+	leaderEpochAt     = 12
 	magicAt           = 16
 	crcAt             = 17
 	attributesAt      = 21
@@ -94,6 +95,13 @@ func (b *sourceBatch) hasFlag(flag byte) bool { return b.bytes[flagsAt]&flag != 
 
 func (b *sourceBatch) recordCount() int64 {
 	return int64(binary.BigEndian.Uint32(b.bytes[recordCountAt:]))
+}
+
+func (b *sourceBatch) header() SourceHeader {
+	return SourceHeader{
+		LeaderEpoch:        int32(binary.BigEndian.Uint32(b.bytes[leaderEpochAt:])),
+		MaxTimestampMillis: int64(binary.BigEndian.Uint64(b.bytes[maxTimestampAt:])),
+	}
 }
 
 // withoutProducer returns the batch without its producer and transaction, in memory that does not

@@ -28,6 +28,14 @@ type Fetched struct {
 type Item struct {
 	Expected, End int64
 	Batch         []byte // with its base offset; nil if the item only skips offsets
+	// Source describes the source's batch from which Batch has its records.
+	Source SourceHeader
+}
+
+// SourceHeader holds the fields of a source batch from which the copy's append time follows.
+type SourceHeader struct {
+	LeaderEpoch        int32
+	MaxTimestampMillis int64
 }
 
 // Cursor is the copier's position in one partition. It first compares the end of the copy with the
@@ -46,6 +54,7 @@ type Cursor struct {
 	// These fields hold the output of the current conversion.
 	items     []Item
 	itemBytes int
+	header    SourceHeader // of the batch that is being converted
 }
 
 // NewCursor returns a Cursor for a copy that ends with tail. batchBytesMax is the nodes' limit.
@@ -206,6 +215,7 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 // copyRecords adds items for the records of b from the given offset on. isComplete is false if the
 // output became full.
 func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err error) {
+	c.header = b.header()
 	batch := b.withoutProducer()
 	if b.decodeErr == nil && b.baseOffset >= from && codecOf(batch) == b.codec && isStorable(batch, c.limits) {
 		c.addItem(batch, b.endOffset)
@@ -248,7 +258,12 @@ func (c *Cursor) addPart(part []byte, codec recordbatch.Codec) error {
 }
 
 func (c *Cursor) addItem(batch []byte, end int64) {
-	c.items = append(c.items, Item{Expected: c.end, End: end, Batch: batch})
+	item := Item{Expected: c.end, End: end, Batch: batch}
+	if batch != nil {
+		item.Source = c.header
+	}
+
+	c.items = append(c.items, item)
 	c.itemBytes += len(batch)
 	c.end = end
 }

@@ -30,6 +30,7 @@ const (
 // them.
 type checkpoint struct {
 	convert.Checkpoint
+	queues     convert.Checkpoint // holds the start offsets of the queues, with the same high watermarks
 	logStarts  map[convert.Partition]int64
 	readAt     time.Time
 	hasOffsets bool // the consumer groups could be read
@@ -80,7 +81,13 @@ func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
 		}
 	}
 
+	var queues []source.Group
+	for _, q := range r.queues {
+		queues = append(queues, q.Group)
+	}
+
 	c.Offsets = offsetsByGroup(r.groups, topicIDs)
+	c.queues = convert.Checkpoint{Offsets: offsetsByGroup(queues, topicIDs), HighWatermarks: c.HighWatermarks}
 	return c
 }
 
@@ -156,13 +163,21 @@ type checkpointer struct {
 	readAt    time.Time // of the last checkpoint that was applied
 }
 
-// advance applies the newest checkpoint that has been reached, if any.
-func (c *checkpointer) advance(ctx context.Context, latest *checkpoint, topics topicSet) error {
+// storeReached stores the committed offsets of the newest checkpoint that has been reached, and
+// returns that checkpoint, or nil if there is none.
+func (c *checkpointer) storeReached(ctx context.Context, latest *checkpoint, topics topicSet) *checkpoint {
 	reached := c.takeReached(ctx, latest, topics)
-	switch {
-	case reached != nil:
+	if reached != nil {
 		c.appliedAt, c.readAt = time.Now(), reached.readAt
 		c.groups.stored = storeOffsets(ctx, c.local, &reached.Checkpoint, topics.progressOf)
+	}
+	return reached
+}
+
+// followDeletions applies the log start offsets of the result of storeReached.
+func (c *checkpointer) followDeletions(ctx context.Context, reached, latest *checkpoint, topics topicSet) error {
+	switch {
+	case reached != nil:
 		return c.advanceLogStarts(ctx, reached.logStarts, topics)
 	case time.Since(c.appliedAt) > LogStartDelayMax:
 		return c.advanceLogStarts(ctx, latest.logStarts, topics)

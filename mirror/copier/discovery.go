@@ -42,7 +42,8 @@ type discovery struct {
 	// hasSelection holds the topics with which this copier has stored its selection. It does so only
 	// once, so that two copiers do not take turns.
 	hasSelection map[uint64]bool
-	excluded     []string // the source topics that the user may expect, but that are left out
+	unsupported  map[string][]string // clusters.TopicSettings.Unsupported, by topic name
+	excluded     []string            // the source topics that the user may expect, but that are left out
 }
 
 // topicPair is a source topic and its counterpart in this cluster.
@@ -50,6 +51,8 @@ type topicPair struct {
 	source   *source.Topic
 	mirrored *multiraftv1.MirroredTopic // nil unless the topic is following or promoted
 	local    *multiraftv1.TopicSummary  // nil if the topic does not exist
+	// settings is nil until the settings of the source topic have been read.
+	settings *clusters.TopicSettings
 }
 
 // update applies the source's changes, and returns the resulting mirrors. It records the errors of
@@ -58,12 +61,18 @@ func (d *discovery) update(
 	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse,
 ) (*multiraftv1.ListMirrorsResponse, error) {
 	maps.DeleteFunc(d.failures, func(name string, _ failure) bool { return meta.Topics[name] == nil })
+	maps.DeleteFunc(d.unsupported, func(name string, _ []string) bool { return meta.Topics[name] == nil })
 	includesSettings := time.Since(d.settingsCopiedAt) >= SettingsInterval
 	pairs := d.selectTopics(meta, mirrors, includesSettings)
 	if len(pairs) == 0 {
 		return mirrors, nil
 	}
 	if err := d.addLocalTopics(ctx, pairs); err != nil {
+		return nil, err
+	}
+
+	pairs, err := d.followSchemasFirst(ctx, meta, mirrors, pairs)
+	if err != nil {
 		return nil, err
 	}
 
@@ -78,6 +87,9 @@ func (d *discovery) update(
 		if errs[i] == nil && p.mirrored != nil {
 			d.hasSelection[p.mirrored.GetTopicId()] = true
 		}
+		if p.settings != nil {
+			d.unsupported[p.source.Name] = p.settings.Unsupported
+		}
 		d.failures[p.source.Name] = d.failures[p.source.Name].after(errs[i])
 	}
 
@@ -85,6 +97,36 @@ func (d *discovery) update(
 		d.settingsCopiedAt = time.Now()
 	}
 	return d.ListMirrors(ctx)
+}
+
+// followSchemasFirst starts to mirror the topic of the schemas, if it is among the pairs and does not
+// follow yet. It returns the remaining pairs. After an error, no other topic may be mirrored.
+func (d *discovery) followSchemasFirst(
+	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse, pairs []*topicPair,
+) ([]*topicPair, error) {
+	i := slices.IndexFunc(pairs, func(p *topicPair) bool {
+		return p.source.Name == source.SchemasTopic && (p.mirrored == nil || p.mirrored.GetPromoted())
+	})
+	if i < 0 {
+		return pairs, nil
+	}
+
+	updateCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
+	defer cancel()
+
+	err := d.updateTopic(updateCtx, meta, mirrors, pairs[i])
+	if errors.Is(err, clusters.ErrTopicExists) {
+		if !d.existing {
+			// The admission has found no such topic, so another copier may have created it since.
+			return nil, errors.New("topic _schemas was created in this cluster during the check")
+		}
+		err = d.followWithExisting(ctx, meta, mirrors, pairs[i])
+	}
+
+	if err != nil && clusters.Diagnose(err).NeedsOperator {
+		return nil, clusters.SchemasObstacle(err)
+	}
+	return slices.Delete(pairs, i, i+1), err
 }
 
 // markFollowing records that t follows this source. Another copier may have created it just now.
@@ -112,7 +154,7 @@ func (d *discovery) selectTopics(
 			(!d.existing || d.hasFollowed[p.mirrored.GetTopicId()])
 		hasGrown := int(p.mirrored.GetPartitions()) < len(p.source.Leaders)
 
-		isSelected := d.topics.Matches(name) && (p.mirrored != nil || d.topics.SelectsNewTopic(meta, name))
+		isSelected := d.topics.Selects(meta, name, p.mirrored != nil)
 		if !isSelected && d.topics.Includes(name) && len(d.excluded) < excludedTopicsMax {
 			d.excluded = append(d.excluded, clusters.ReportText(name))
 		}
@@ -214,6 +256,7 @@ func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMir
 		return err
 	}
 
+	p.settings = &wanted
 	change := wanted.ChangeFrom(p.local.GetSettings(), p.local.GetCompacting())
 	if err := d.CopySettings(ctx, id, change); err != nil || len(change.Names) == 0 {
 		return err
@@ -226,6 +269,9 @@ func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMir
 func (d *discovery) followWithExisting(
 	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
 ) error {
+	if isFinal, err := d.isPromotionFinal(ctx, meta, p); isFinal || err != nil {
+		return err
+	}
 	if int(p.local.GetPartitions()) > len(p.source.Leaders) {
 		return clusters.ErrExtraPartitions
 	}
@@ -264,6 +310,18 @@ func (d *discovery) followWithExisting(
 		return err
 	}
 	return d.alterTopic(ctx, cluster, p)
+}
+
+// isPromotionFinal reports whether the topic was promoted from this source, and the applications have
+// not returned there since. They have after mrctl mirror back, or after a later promotion at the source.
+func (d *discovery) isPromotionFinal(ctx context.Context, meta *source.Metadata, p *topicPair) (bool, error) {
+	t := p.mirrored
+	if !t.GetPromoted() || t.GetReturned() || t.GetSource().GetClusterId() != meta.ClusterID {
+		return false, nil
+	}
+
+	sourceMillis, err := d.Source.PromotedMillis(ctx, p.source.Name)
+	return sourceMillis <= t.GetPromotedMs(), err
 }
 
 // startUnusedPartitions lets the partitions of a pre-created topic start where the source's do, as

@@ -74,7 +74,7 @@ func (p *partitionCopier) recordDivergence(ctx context.Context, cause error) err
 	defer cancel()
 
 	mirrors, listErr := p.ListMirrors(ctx)
-	from, findErr := p.findSource(ctx)
+	_, from, findErr := p.findSource(ctx)
 	if err := cmp.Or(listErr, findErr); err != nil {
 		return fmt.Errorf("%w; %w", cause, err)
 	}
@@ -106,6 +106,8 @@ type copyAttempt struct {
 	// backlogEnd is the source's first high watermark, if the partition had records. No copier may have
 	// watched the source's settings while the records below it arrived.
 	backlogEnd int64
+
+	sourceRetainsByTimestamp bool
 }
 
 // unknownBacklogEnd stands for copyAttempt.backlogEnd until the first response.
@@ -131,7 +133,7 @@ func (p *partitionCopier) copyUntilError(ctx context.Context) error {
 }
 
 func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error) {
-	from, err := p.findSource(ctx)
+	meta, from, err := p.findSource(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -153,6 +155,8 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 		localLeader: local.Info.GetLeader(),
 		cursor:      p.limits.NewCursor(local.Tail),
 		sequencer:   convert.NewSequencer(rand.Uint64()),
+
+		sourceRetainsByTimestamp: meta.RetainsByTimestamp(),
 	}
 	if local.Tail.End > local.Info.GetLogStart() {
 		a.backlogEnd = unknownBacklogEnd
@@ -162,22 +166,24 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	return a, nil
 }
 
-func (p *partitionCopier) findSource(ctx context.Context) (none source.LedPartition, err error) {
-	meta, err := p.Source.Metadata(ctx, time.Second)
+func (p *partitionCopier) findSource(
+	ctx context.Context,
+) (meta *source.Metadata, none source.LedPartition, err error) {
+	meta, err = p.Source.Metadata(ctx, time.Second)
 	if err != nil {
-		return none, err
+		return nil, none, err
 	}
 
 	t, err := meta.SourceOf(p.topic)
 	switch {
 	case err != nil:
-		return none, err
+		return nil, none, err
 	case p.index >= len(t.Leaders):
-		return none, clusters.ErrExtraPartitions
+		return nil, none, clusters.ErrExtraPartitions
 	case t.Leaders[p.index].Broker < 0:
-		return none, source.ErrNoLeader
+		return nil, none, source.ErrNoLeader
 	}
-	return t.Partition(p.index), nil
+	return meta, t.Partition(p.index), nil
 }
 
 func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *source.FetchResult) error {

@@ -25,16 +25,18 @@ const (
 // pipeline holds what the copiers of all partitions share.
 type pipeline struct {
 	*clusters.Pair
-	fetcher *source.Fetcher
-	streams client.AppendStreams
+	fetcher    *source.Fetcher
+	streams    client.AppendStreams
+	keepsTimes bool // records get their append times from the source
 	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
 	slots, slotsAfterTimeout slots
 }
 
-func newPipeline(ctx context.Context, pair *clusters.Pair, bytesPerSecond int) *pipeline {
+func newPipeline(ctx context.Context, pair *clusters.Pair, cfg Config) *pipeline {
 	return &pipeline{
 		Pair:              pair,
-		fetcher:           source.NewFetcher(ctx, pair.Source, bytesPerSecond),
+		fetcher:           source.NewFetcher(ctx, pair.Source, cfg.BytesPerSecond),
+		keepsTimes:        !cfg.Omissions.NoRecordTimes,
 		slots:             newSlots(concurrentAppendsMax),
 		slotsAfterTimeout: newSlots(bounded.ConcurrentRequestsMax),
 	}
@@ -107,6 +109,9 @@ func (p *partitionCopier) send(ctx context.Context, a *copyAttempt, items []conv
 			ExpectedOffset: &items[i].Expected,
 			KeepOffsets:    true,
 			KeepTimestamps: true,
+		}
+		if p.keepsTimes {
+			appends[i].AppendTimeMs = p.AppendMillis(it, a.sourceRetainsByTimestamp)
 		}
 		if it.Batch == nil {
 			appends[i].Content = &multiraftv1.AppendItem_SkipTo{SkipTo: it.End}

@@ -26,6 +26,7 @@ func buildTopicReport(t *mirroredTopic, result *roundResult) *multiraftv1.Mirror
 		r.OffsetsAgeMs = new(time.Since(result.offsetsReadAt).Milliseconds())
 	}
 
+	r.LagUnknown = !t.GetPromoted() && len(t.copiers) == 0
 	statuses := make([]*partitionStatus, len(t.copiers))
 	for i, c := range t.copiers {
 		s := c.tracker.status()
@@ -61,6 +62,9 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 		HasSettings: result.topicFailures[name].err == nil,
 		HasGroups:   result.groupPairs != nil,
 		Groups:      result.groupPairs.GroupsOf(t.GetTopicId()),
+		Queues:      observeQueues(t, result),
+
+		UnsupportedSettings: result.unsupportedSettings[name],
 	}
 
 	if f := result.topicFailures[name]; f.isDue() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -29,13 +30,15 @@ type Config struct {
 	// Existing makes a topic that already exists here follow the source, if the source continues
 	// its log.
 	Existing       bool
+	Omissions      clusters.Omissions
 	BytesPerSecond int // 0 means no limit
 	Logger         *slog.Logger
 }
 
-// Run copies topics and committed offsets until ctx ends, and then returns nil. It returns an error
-// if a cluster cannot be used at the start, or if this cluster is replaced by another. It reports
-// and retries all other errors.
+// Run copies topics, committed offsets and queues until ctx ends, and then returns nil. It returns an
+// error if a cluster cannot be used at the start, or if this cluster is replaced by another. It
+// returns a *copyplan.Obstacle if it finds one before it has copied anything. A later obstacle stops
+// all copying while it lasts. Run reports and retries all other errors.
 func Run(ctx context.Context, pair *clusters.Pair, cfg Config) error {
 	meta, _, err := pair.DescribeBoth(ctx)
 	if ctx.Err() != nil {
@@ -46,6 +49,7 @@ func Run(ctx context.Context, pair *clusters.Pair, cfg Config) error {
 	}
 	cfg.Logger.Info("connected to the source", "cluster_id", meta.ClusterID)
 
+	cfg.Topics = cfg.Omissions.ApplyTo(cfg.Topics)
 	ctx, cancel := context.WithCancel(ctx)
 	c := newCopier(ctx, pair, cfg)
 	c.sourceClusterID = meta.ClusterID
@@ -67,6 +71,7 @@ type copier struct {
 	*clusters.Pair
 	cfg             Config
 	sourceClusterID string // as of the start
+	admission       admission
 	discovery       discovery
 	pool            copierPool
 	verifier        keyVerifier
@@ -78,7 +83,8 @@ type copier struct {
 	localGroups       clusters.LocalGroups
 	localGroupsReadAt time.Time
 
-	loggedShareGroups string
+	// isAdmitted is true while records may be copied, and wasAdmitted once that has been the case.
+	isAdmitted, wasAdmitted bool
 }
 
 // roundResult is the immutable input of the reporter.
@@ -88,6 +94,8 @@ type roundResult struct {
 	// selected topics. Both are keyed by name.
 	topicFailures, skipped map[string]failure
 	excluded               []string
+	unsupportedSettings    map[string][]string // by topic name
+	failedQueues           []queueResult
 	groups                 []*multiraftv1.MirrorGroupReport
 	groupPairs             clusters.GroupPairs // nil if the consumer groups could not be read
 	offsetsReadAt          time.Time           // when the offsets that were last copied were read at the source
@@ -97,8 +105,9 @@ type roundResult struct {
 
 func newCopier(ctx context.Context, pair *clusters.Pair, cfg Config) *copier {
 	return &copier{
-		Pair: pair,
-		cfg:  cfg,
+		Pair:      pair,
+		cfg:       cfg,
+		admission: admission{Pair: pair, cfg: cfg},
 		discovery: discovery{
 			Pair:         pair,
 			topics:       cfg.Topics,
@@ -108,8 +117,9 @@ func newCopier(ctx context.Context, pair *clusters.Pair, cfg Config) *copier {
 			failures:     map[string]failure{},
 			hasFollowed:  map[uint64]bool{},
 			hasSelection: map[uint64]bool{},
+			unsupported:  map[string][]string{},
 		},
-		pool:         copierPool{pipeline: newPipeline(ctx, pair, cfg.BytesPerSecond)},
+		pool:         copierPool{pipeline: newPipeline(ctx, pair, cfg)},
 		verifier:     keyVerifier{Pair: pair, logger: cfg.Logger},
 		checkpointer: checkpointer{local: pair.Local, appliedAt: time.Now()},
 		reporter:     newReporter(pair.Local, cfg.Logger),
@@ -121,7 +131,7 @@ func (c *copier) runRounds(ctx context.Context) error {
 		start := time.Now()
 		c.last.groups, c.last.groupPairs = nil, nil
 		err := c.runRound(ctx)
-		if errors.Is(err, client.WrongCluster) {
+		if errors.Is(err, client.WrongCluster) || errors.Is(err, copyplan.ErrRefused) && !c.wasAdmitted {
 			return err
 		}
 
@@ -140,6 +150,7 @@ type sourceReading struct {
 	startedAt      time.Time
 	logStarts      map[convert.Partition]int64
 	groups         []source.Group
+	queues         []source.Queue
 	groupsErr      error
 	highWatermarks map[source.TopicPartition]int64
 }
@@ -155,7 +166,16 @@ func (c *copier) runRound(ctx context.Context) error {
 	localErr := c.refreshLocalGroups(ctx)
 	starts, startsErr := c.Source.ListOffsets(ctx, source.LogStart, c.last.topics.sourcePartitions()...)
 	r.logStarts = c.last.topics.byTopicID(starts)
-	r.groups, r.groupsErr = c.readGroups(ctx)
+	listed, listErr := c.Source.ListGroups(ctx, c.cfg.Groups.Matches)
+	r.groupsErr = listErr
+	if listErr == nil {
+		r.groups, r.groupsErr = c.readGroups(ctx, listed)
+	}
+
+	copiesQueues := listErr == nil && !c.cfg.Omissions.NoQueues
+	if copiesQueues {
+		r.queues = c.Source.ReadQueues(ctx, listed)
+	}
 
 	if err := c.updateTopics(ctx); err != nil {
 		return err
@@ -173,14 +193,20 @@ func (c *copier) runRound(ctx context.Context) error {
 	}
 
 	latest := newCheckpoint(&r, &c.last)
-	err = c.checkpointer.advance(ctx, latest, topics)
+	reached := c.checkpointer.storeReached(ctx, latest, topics)
+	var queuesErr error
+	if copiesQueues {
+		queuesErr = c.copyQueues(ctx, r.queues, reached)
+	}
+
+	err = c.checkpointer.followDeletions(ctx, reached, latest, topics)
 	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets, latest.waitExplainer(&c.last))
 	c.last.offsetsReadAt = c.checkpointer.readAt
 	if r.groupsErr == nil && localErr == nil {
 		c.last.groupPairs = clusters.PairGroups(topics.following(), r.groups, c.localGroups)
 		localErr = c.deleteOffsets(ctx, r.groups)
 	}
-	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.CoordinatorErr)
+	return cmp.Or(r.groupsErr, endsErr, startsErr, err, queuesErr, localErr, meta.CoordinatorErr)
 }
 
 func (c *copier) refreshLocalGroups(ctx context.Context) error {
@@ -214,13 +240,7 @@ func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 	return cmp.Or(slices.Collect(maps.Values(c.CopyOffsets(ctx, deleted)))...)
 }
 
-func (c *copier) readGroups(ctx context.Context) ([]source.Group, error) {
-	listed, err := c.Source.ListGroups(ctx, c.cfg.Groups.Matches)
-	if err != nil {
-		return nil, err
-	}
-
-	c.logShareGroups(listed)
+func (c *copier) readGroups(ctx context.Context, listed []kadm.ListedGroup) ([]source.Group, error) {
 	expected := c.localGroups.WithCopiedOffsets(c.last.topics.following())
 
 	var topics []*source.Topic
@@ -254,13 +274,24 @@ func (c *copier) updateTopics(ctx context.Context) error {
 	}
 
 	c.pool.retentions = c.pool.retentions.changedTo(mirrors) // the update may replace them
-	mirrors, err = c.discovery.update(ctx, meta, mirrors)
+	var updated *multiraftv1.ListMirrorsResponse
+	err = c.admission.admit(ctx, meta, mirrors)
+	if err == nil {
+		updated, err = c.discovery.update(ctx, meta, mirrors)
+	}
 	if err != nil {
-		return err
+		c.admission.admitted = nil // the next round checks again
 	}
 
-	c.setTopics(ctx, meta, mirrors)
-	return nil
+	switch {
+	case err == nil:
+		c.isAdmitted, c.wasAdmitted = true, true
+		c.setTopics(ctx, meta, updated)
+	case errors.Is(err, copyplan.ErrRefused), !c.isAdmitted:
+		c.isAdmitted = false
+		c.setTopics(ctx, meta, mirrors)
+	}
+	return err
 }
 
 // dropFinishedTopics stops copying the topics that were promoted or deleted while the source is
@@ -301,22 +332,14 @@ func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *
 	}
 
 	c.last.excluded = c.discovery.excluded
+	if !c.cfg.Omissions.NoSettings {
+		c.last.unsupportedSettings = maps.Clone(c.discovery.unsupported)
+	}
+	if !c.isAdmitted {
+		c.pool.update(ctx, nil, mirrors)
+		return
+	}
+
 	c.pool.update(ctx, c.last.topics, mirrors)
 	c.verifier.startNext(ctx, c.last.topics, clusters.LimitsOf(mirrors))
-}
-
-// logShareGroups logs the source's share groups whenever they change.
-func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
-	var names []string
-	for _, g := range listed {
-		if source.IsShareGroup(g) {
-			names = append(names, clusters.ReportText(g.Group))
-		}
-	}
-
-	summary := clusters.SummarizeNames(names)
-	if len(names) > 0 && summary != c.loggedShareGroups {
-		c.cfg.Logger.Warn("share groups are not copied; mrctl mirror check prints how to move them", "groups", summary)
-	}
-	c.loggedShareGroups = summary
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
+
+// SchemasTopic is the topic in which a schema registry stores its schemas.
+const SchemasTopic = "_schemas"
 
 // Cluster sends requests to the source. It is safe for concurrent use.
 type Cluster struct {
@@ -132,7 +136,7 @@ func newMetadata(resp *kmsg.MetadataResponse) (*Metadata, error) {
 		} else if t.Name == OffsetsTopic {
 			m.OffsetsTopic = t
 		}
-		if !rt.IsInternal || t.Name == "_schemas" {
+		if !rt.IsInternal || t.Name == SchemasTopic {
 			m.Topics[t.Name] = t
 		}
 	}
@@ -162,6 +166,22 @@ func (s *Cluster) requestAllTopics(ctx context.Context) (resp *kmsg.MetadataResp
 		}
 	}
 	return resp, err
+}
+
+// isMultiraftd reports whether the source is a multiraftd cluster. It needs at least one topic.
+func (m *Metadata) isMultiraftd() bool {
+	for _, t := range m.Topics { // all topics give the same result
+		if t.Err == nil {
+			return isMultiraftdTopicID(m.ClusterID, t.id)
+		}
+	}
+	return false
+}
+
+// RetainsByTimestamp reports whether the source's retention counts from the timestamps of the
+// records, as Kafka's does. multiraftd and Redpanda count from the time at which they stored them.
+func (m *Metadata) RetainsByTimestamp() bool {
+	return !m.isMultiraftd() && !strings.HasPrefix(m.ClusterID, "redpanda.")
 }
 
 // Identify returns the value that ties a mirrored topic to t. selection may be nil.

@@ -63,10 +63,24 @@ func (c *Config) Open(more ...kgo.Opt) (*kgo.Client, error) {
 		opts = append(opts, kgo.SASL(c.newSASL()))
 	}
 
+	if c.newTLS != nil && len(c.newTLS("").Certificates) > 0 {
+		opts = append(opts, kgo.WithContext(context.WithValue(context.Background(), hasCertificateKey{}, true)))
+	}
+
 	opts = append(opts, more...)
 	opts = append(opts, kgo.Dialer(dial), kgo.MaxVersions(versions))
 
 	return kgo.NewClient(opts...)
+}
+
+// hasCertificateKey marks the context of a client that has a certificate. The client's options do not
+// show that, because TLS is inside its dialer.
+type hasCertificateKey struct{}
+
+// isAnonymous reports whether a client from Open connects without any credentials.
+func isAnonymous(client *kgo.Client) bool {
+	mechanisms, _ := client.OptValue(kgo.SASL).([]sasl.Mechanism)
+	return len(mechanisms) == 0 && client.Context().Value(hasCertificateKey{}) == nil
 }
 
 func (c *Config) dial(ctx context.Context, addr string) (net.Conn, error) {

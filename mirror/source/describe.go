@@ -12,28 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 )
-
-// ListACLs returns all ACLs of the source.
-func (s *Cluster) ListACLs(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
-	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
-	defer cancel()
-
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType = kmsg.ACLResourceTypeAny
-	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
-	req.Operation = kmsg.ACLOperationAny
-	req.PermissionType = kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, s.Client)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the source's ACLs: %w", markNotOffered(err))
-	}
-	return resp.Resources, nil
-}
 
 // ListSCRAMUsers returns the names of the users that have SCRAM credentials.
 func (s *Cluster) ListSCRAMUsers(ctx context.Context) (names []string, err error) {
@@ -71,8 +52,11 @@ func (s *Cluster) AnyBroker(ctx context.Context, topics []*Topic) (int32, error)
 	return resp.Brokers[0].NodeID, nil
 }
 
-// DescribeBroker returns the values of the named settings of a broker.
-func (s *Cluster) DescribeBroker(ctx context.Context, broker int32, names ...string) (map[string]string, error) {
+// DescribeBroker returns the values of the named settings of a broker. configured omits the built-in
+// defaults.
+func (s *Cluster) DescribeBroker(
+	ctx context.Context, broker int32, names ...string,
+) (values, configured map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
@@ -91,16 +75,21 @@ func (s *Cluster) DescribeBroker(ctx context.Context, broker int32, names ...str
 		err = kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the settings of broker %d: %w", broker, err)
+		return nil, nil, fmt.Errorf("read the settings of broker %d: %w", broker, err)
 	}
 
-	values := map[string]string{}
+	values, configured = map[string]string{}, map[string]string{}
 	for _, d := range resp.Resources[0].Configs {
-		if d.Value != nil {
-			values[d.Name] = *d.Value
+		if d.Value == nil {
+			continue
+		}
+
+		values[d.Name] = *d.Value
+		if !d.IsDefault && d.Source != kmsg.ConfigSourceDefaultConfig {
+			configured[d.Name] = *d.Value
 		}
 	}
-	return values, nil
+	return values, configured, nil
 }
 
 const topicLookupsPerRequest = 1000
@@ -207,21 +196,39 @@ func (s *Cluster) DescribeSettings(
 func (s *Cluster) DescribeTopicConfig(
 	ctx context.Context, topic string,
 ) (*kmsg.DescribeConfigsResponseResource, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic,
-		ResourceName: topic,
-	}}
-
-	resp, err := req.RequestWith(ctx, s.Client)
-	if err == nil && len(resp.Resources) != 1 {
-		err = fmt.Errorf("the response describes %d topics", len(resp.Resources))
-	}
-	if err == nil {
-		err = kerr.ErrorForCode(resp.Resources[0].ErrorCode)
-	}
+	described, err := s.describeConfig(ctx, kmsg.ConfigResourceTypeTopic, topic)
 	if err != nil {
 		return nil, fmt.Errorf("read the settings of the source topic: %w", err)
 	}
-	return &resp.Resources[0], nil
+	return described, nil
+}
+
+func (s *Cluster) describeConfig(
+	ctx context.Context, kind kmsg.ConfigResourceType, name string,
+) (*kmsg.DescribeConfigsResponseResource, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
+
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Resources) != 1 {
+		return nil, fmt.Errorf("the response describes %d resources", len(resp.Resources))
+	}
+	return &resp.Resources[0], kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+}
+
+// PromotedMillis returns when a topic of a multiraftd source was promoted there, or 0 if it was not.
+func (s *Cluster) PromotedMillis(ctx context.Context, topic string) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
+	defer cancel()
+
+	described, err := s.DescribeTopicConfig(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+
+	millis, _ := kafkatag.PromotedMillis.Int(&described.UnknownTags)
+	return millis, nil
 }

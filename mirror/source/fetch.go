@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 )
 
@@ -187,6 +188,7 @@ func lacksTopicID(positions []FetchPosition) bool {
 // sendFetch sets no deadline, because the Kafka client first waits for the end of a throttle time,
 // which has no limit. The client's own timeouts apply to connecting, writing and reading.
 func (s *Cluster) sendFetch(ctx context.Context, broker int32, req fetchRequest) (*kmsg.FetchResponse, error) {
+	kafkatag.AppendTimes.Mark(&req.UnknownTags)
 	received, err := s.Client.Broker(int(broker)).Request(ctx, req)
 	if err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -151,12 +150,9 @@ func (s *Cluster) readGroup(
 		g.HasMembers = len(described[g.Name].Members) > 0
 	}
 
-	if listed.Coordinator == unknownCoordinator {
-		found := kadm.NewClient(s.Client).FindGroupCoordinators(ctx, g.Name)
-		if err := found.Error(); err != nil {
-			return g, err
-		}
-		listed.Coordinator = found[g.Name].NodeID
+	listed.Coordinator, err = s.findCoordinator(ctx, listed)
+	if err != nil {
+		return g, err
 	}
 
 	// In this order, a transaction that ends in between is seen by the second request.
@@ -176,6 +172,15 @@ func (s *Cluster) readGroup(
 	}
 	maps.Copy(g.UnstableTopics, withFirstCommit)
 	return g, err
+}
+
+func (s *Cluster) findCoordinator(ctx context.Context, g kadm.ListedGroup) (broker int32, err error) {
+	if g.Coordinator != unknownCoordinator {
+		return g.Coordinator, nil
+	}
+
+	found := kadm.NewClient(s.Client).FindGroupCoordinators(ctx, g.Group)
+	return found[g.Group].NodeID, found.Error()
 }
 
 // newOffsetFetchRequest requests all committed offsets if topics is empty.
@@ -258,32 +263,4 @@ func sortOffsets(offsets []CommittedOffset) {
 	slices.SortFunc(offsets, func(a, b CommittedOffset) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-}
-
-// IsShareGroup reports whether g is a share group (KIP-932).
-func IsShareGroup(g kadm.ListedGroup) bool { return strings.EqualFold(g.GroupType, "share") }
-
-// FetchShareStartOffsets returns a group's start offsets, sorted by topic and partition.
-func (s *Cluster) FetchShareStartOffsets(ctx context.Context, g kadm.ListedGroup) ([]CommittedOffset, error) {
-	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}
-	resp, err := req.RequestWith(ctx, s.Client.Broker(int(g.Coordinator)))
-	if err != nil {
-		return nil, err
-	}
-
-	var starts []CommittedOffset
-	var errorCode int16
-	for _, group := range resp.Groups {
-		errorCode = cmp.Or(errorCode, group.ErrorCode)
-		for _, t := range group.Topics {
-			for _, p := range t.Partitions {
-				errorCode = cmp.Or(errorCode, p.ErrorCode)
-				starts = append(starts, CommittedOffset{TopicPartition{t.Topic, p.Partition}, p.StartOffset, ""})
-			}
-		}
-	}
-
-	sortOffsets(starts)
-	return starts, kerr.ErrorForCode(errorCode)
 }

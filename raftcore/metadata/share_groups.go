@@ -73,6 +73,12 @@ func (g *ShareGroup) IsConsumersOnly(topicID uint64) bool {
 	return g.StoredSubscription(topicID).GetConsumersOnly()
 }
 
+// AwaitsPromotion reports whether a mirror copies the queue's position in t. The jobs then belong to
+// the source's workers, and each copy would discard the results of a worker in this cluster.
+func (g *ShareGroup) AwaitsPromotion(t *metav1.Topic) bool {
+	return IsFollowing(t) && g.StoredSubscription(t.GetTopicId()).GetIsFromRestore()
+}
+
 // MustCheckDeadLetterReaders reports whether the dead letters of a topic may be written only while all
 // readers of the dead-letter topic may read that topic too.
 func (g *ShareGroup) MustCheckDeadLetterReaders(topicID uint64) bool {

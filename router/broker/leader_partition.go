@@ -29,6 +29,8 @@ type LeaderPartition struct {
 	// markers. With Uncommitted, reads end at the high watermark and include aborted records. With
 	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
+	// WithAppendTimes replaces the leader epoch of each batch with its append time.
+	WithAppendTimes bool
 	// RemoteDeadline, if set, replaces RemoteWaitMax in a search by time, so that several can share it.
 	RemoteDeadline time.Time
 
@@ -103,6 +105,7 @@ func (l *LeaderPartition) readLocal(
 	r.entryBytesMax = entryBytesMax
 	r.isReadCommitted = !l.Uncommitted
 	r.includesTransactionMarkers = l.WithMarkers
+	r.wantsAppendTimes = l.WithAppendTimes
 	return r.readChunk()
 }
 

@@ -100,11 +100,6 @@ var (
 		"a Kafka version such as 2.8 or 3.0-IV1")
 )
 
-// CompactionOffTag is the tagged field with which a DescribeConfigs response marks a topic that is
-// not compacted, although its cleanup policy includes "compact". Kafka has no such state. A mirror's
-// copier reads the tag, and other clients ignore it.
-const CompactionOffTag = 10_000
-
 // KafkaTopicSettings lists every topic setting of Kafka 3.9 to 4.4, sorted by name. Where the range
 // of a setting differs between those releases, the table has the widest range.
 var KafkaTopicSettings = []Setting{

@@ -161,7 +161,7 @@ mirror:
   enabled: false
   # Secret with the key source.properties. All its keys are mounted as files in /source.
   existingSecret: ""
-  # Additional flags for `mrctl mirror run`, such as --rate=20MB.
+  # Additional flags for `mrctl mirror run`, such as --rate=20MB or --no-queues.
   extraArgs: []
 
 # Disaster recovery.

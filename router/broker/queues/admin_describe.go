@@ -131,6 +131,7 @@ func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue
 			ConsumersOnly: g.IsConsumersOnly(t.GetTopicId()),
 			IsFromRestore: g.StoredSubscription(t.GetTopicId()).GetIsFromRestore(),
 
+			AwaitsPromotion:       g.AwaitsPromotion(t),
 			DeadLettersUnapproved: g.MustCheckDeadLetterReaders(t.GetTopicId()),
 		})
 	}

@@ -62,8 +62,12 @@ func (s *Admin) newResetCommand(
 		return nil, request.UnknownQueue(table, req.GetGroup())
 	}
 
-	if err := s.queues.AuthorizeReset(ctx, g); err != nil {
-		return nil, err
+	// AuthorizeReset writes an audit event even for an allowed call, and a copier calls every few seconds.
+	mayAlter := s.deps.Config.Authorizer.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+	if !mayAlter || !req.GetOnlyIfFollowing() {
+		if err := s.queues.AuthorizeReset(ctx, g); err != nil {
+			return nil, err
+		}
 	}
 
 	now := s.nowMillis()
@@ -72,7 +76,12 @@ func (s *Admin) newResetCommand(
 		return nil, err
 	}
 
-	mayAlter := s.deps.Config.Authorizer.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+	if req.GetOnlyIfFollowing() {
+		if _, err := table.Meta.FollowingTopic(subscription.GetTopicId()); err != nil {
+			return nil, err
+		}
+	}
+
 	subscription.ConsumersOnly = g.IsConsumersOnly(subscription.GetTopicId()) ||
 		req.GetConsumersOnly() || !mayAlter && table.Meta.IsQueueName(g.GetName())
 	if mayAlter && s.approvesDeadLetters(ctx, req, g) {

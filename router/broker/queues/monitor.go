@@ -128,7 +128,7 @@ func (s *Service) ledPartitions(yield func(*target, *localPartition) bool) {
 					topic:     topic,
 					raftGroup: h.Group,
 				}
-				t.subscription, _ = group.Subscription(t.TopicID, uint32(i))
+				t.subscription, _ = subscriptionOf(group, topic, uint32(i))
 				if !yield(&t, s.localQueue(group.GetName()).partition(h)) {
 					return
 				}
@@ -218,7 +218,7 @@ func (m *monitor) probeIfUnattended(
 ) position {
 	start := position{t.subscription.ID, t.subscription.Epoch, counts.GetStartOffset()}
 	if counts.GetWaiting() == 0 || counts.GetLocked() > 0 || last.requests != last.describedRequests ||
-		start == last.probed || m.service.checkDiskSpace() != nil {
+		start == last.probed || m.service.checkDiskSpace() != nil || t.group.AwaitsPromotion(t.topic) {
 		return last.probed
 	}
 

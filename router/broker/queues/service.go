@@ -110,11 +110,18 @@ func findTarget(table *dispatch.Table, name string, p Partition) (t target, err 
 	}
 
 	var ok bool
-	t.subscription, ok = t.group.Subscription(p.TopicID, uint32(p.Number))
+	t.subscription, ok = subscriptionOf(t.group, t.topic, uint32(p.Number))
 	if !ok {
 		return t, unknownQueue(table, "queue %.80q does not read topic %s", name, t.topic.GetName())
 	}
 	return t, nil
+}
+
+// subscriptionOf returns a queue's subscription as it applies to one partition now.
+func subscriptionOf(g *metadata.ShareGroup, t *metav1.Topic, partition uint32) (share.Subscription, bool) {
+	s, ok := g.Subscription(t.GetTopicId(), partition)
+	s.Settings.IsPaused = s.Settings.IsPaused || g.AwaitsPromotion(t)
+	return s, ok
 }
 
 // topicsOf returns the topics of a queue, without deleted ones.

@@ -59,7 +59,7 @@ var queueService = newService("QueueService", []*RPC{
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicName(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(reason.QueueExists, reason.InvalidArgument),
-		Audit:     auditAs(audit.ResetQueue, "queue", resetQueueAction),
+		Audit:     auditWith(resetQueueActions, "queue", audit.ResetQueue),
 	},
 	{
 		Name:      "DeleteQueue",
@@ -248,7 +248,21 @@ func alterQueueActions(_ *metadata.State, r *multiraftv1.AlterQueueRequest) iter
 	return singleAction(withList(a, "remove_topics", r.GetRemoveTopics()))
 }
 
-func resetQueueAction(_ *metadata.State, r *multiraftv1.ResetQueueRequest) audit.Action {
+// resetQueueActions omits the resets with which a copier moves a copied position, because it sends
+// them every few seconds. The first one, which replaces the queue's own position, is included.
+func resetQueueActions(meta *metadata.State, r *multiraftv1.ResetQueueRequest) iter.Seq[audit.Action] {
+	g, isQueue := meta.ShareGroup(r.GetGroup())
+	t, _ := meta.TopicByName(r.GetTopic())
+	if r.GetOnlyIfFollowing() && r.GetIsFromRestore() && isQueue && g.AwaitsPromotion(t) {
+		return nil
+	}
+
+	a := resetQueueAction(r)
+	a.Operation = audit.ResetQueue
+	return singleAction(a)
+}
+
+func resetQueueAction(r *multiraftv1.ResetQueueRequest) audit.Action {
 	a := actionOnQueue(r).WithTopic(audit.TopicTarget(r.GetTopic()))
 	if len(r.GetOffsets()) == 0 {
 		return a.WithDetail("time_ms", r.GetTimeMs())

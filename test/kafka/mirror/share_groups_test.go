@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestShareGroupResumesAsQueue runs the commands that a promotion prints for a share group. The
-// group has finished three jobs in partition 0, and none in partition 1.
-func TestShareGroupResumesAsQueue(t *testing.T) {
+// TestShareGroupSurvivesFailover promotes by force, without the source. The share group has finished
+// three jobs in partition 0, and none in partition 1.
+func TestShareGroupSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, startBroker(t))
 	f.source.CreateTopic(t, "jobs", 2, nil)
@@ -30,22 +29,19 @@ func TestShareGroupResumesAsQueue(t *testing.T) {
 	f.source.finishJobs(t, "repeated")
 	f.source.produce(t, "jobs", kgo.StringRecord("c"), &kgo.Record{Partition: 1, Value: []byte("d")})
 
-	waitUntil(t, "the check prints the start offset of an empty group", func() error {
-		output := f.mrctl(t, "mirror", "check", "--source", sourceFile)
-		if !strings.Contains(output, "--partition 0 --to 2 workers") || strings.Contains(output, "still has members") {
-			return fmt.Errorf("the output is:\n%s", output)
+	kill := f.startCopier(t)
+	f.waitForCopy(t, "jobs")
+	copied := regexp.MustCompile(`(?s)earliest.*jobs +0 +2 .*jobs +1 +1 `)
+	waitUntil(t, "the queue has the settings and the start offsets", func() error {
+		if output, err := f.tryMrctl(t, "queue", "describe", "workers"); !copied.MatchString(output) {
+			return fmt.Errorf("mrctl queue describe = %v:\n%s", err, output)
 		}
 		return nil
 	})
 
-	f.startCopier(t)
-	f.waitForState(t, "jobs", "following")
-	output := f.mrctl(t, "mirror", "promote", "--source", sourceFile, "--all", "--quiet", "1s")
-	t.Log(output)
-
-	for _, match := range regexp.MustCompile(`mrctl (queue [^&\n]+)`).FindAllStringSubmatch(output, -1) {
-		f.mrctl(t, strings.Fields(match[1])...)
-	}
+	t.Log(f.mrctl(t, "mirror", "promote", "--source", sourceFile, "--all", "--quiet", "1s", "--dry-run"))
+	kill()
+	f.mrctl(t, "mirror", "promote", "--force", "--all")
 	f.target.finishJobs(t, "c", "d", "repeated")
 }
 

@@ -15,6 +15,7 @@ import (
 func newCheckCommand(o *cli.Options) *cobra.Command {
 	var source sourceFlag
 	var filters filterFlags
+	var omissions clusters.Omissions
 	cmd := &cobra.Command{
 		Use:   "check --source FILE [--topic REGEXP]... [--group REGEXP]...",
 		Short: "List what would not carry over from the source",
@@ -35,14 +36,14 @@ It exits with code 10 if it finds a problem. Notes do not change the exit code.`
 
 			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				result, err := mirror.Check(cmd.Context(), c,
-					mirror.CheckConfig{Topics: topics, Groups: groups, ScanTime: o.Timeout})
+					mirror.CheckConfig{Topics: topics, Groups: groups, Omissions: omissions, ScanTime: o.Timeout})
 				if err != nil {
 					return err
 				}
 
 				return printWithFindings(cmd, o, result, result.Findings, func(w io.Writer) {
-					fmt.Fprintf(w, "topics: %d, partitions: %d, consumer groups: %d, problems: %d\n",
-						result.Topics, result.Partitions, result.Groups, len(result.Problems))
+					fmt.Fprintf(w, "topics: %d, partitions: %d, consumer groups: %d, queues: %d, problems: %d\n",
+						result.Topics, result.Partitions, result.Groups, result.Queues, len(result.Problems))
 				})
 			})
 		},
@@ -50,6 +51,7 @@ It exits with code 10 if it finds a problem. Notes do not change the exit code.`
 
 	source.bind(cmd)
 	filters.bind(cmd)
+	bindOmissions(cmd, &omissions)
 	return cmd
 }
 

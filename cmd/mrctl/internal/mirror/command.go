@@ -112,6 +112,16 @@ func (f *filterFlags) parse() (topics, groups clusters.Filter, err error) {
 	return topics, groups, nil
 }
 
+// bindOmissions adds the flags that give up one kind of state each.
+func bindOmissions(cmd *cobra.Command, o *clusters.Omissions) {
+	f := cmd.Flags()
+	f.BoolVar(&o.NoProtection, "no-protection", false,
+		"do without the source's DENY ACLs, and accept a cluster in which every client may read the records")
+	f.BoolVar(&o.NoSchemas, "no-schemas", false, "do without the source's topic _schemas")
+	f.BoolVar(&o.NoQueues, "no-queues", false, "do without the source's queues (share groups)")
+	f.BoolVar(&o.NoSettings, "no-settings", false, "do without the subject name strategies that this cluster lacks")
+}
+
 // confirmFlag is the value of --yes, for a command that gives up records.
 type confirmFlag struct{ isGiven bool }
 

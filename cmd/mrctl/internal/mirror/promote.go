@@ -44,9 +44,9 @@ func newPromoteCommand(o *cli.Options) *cobra.Command {
 		Long: `Stop following the source, and make mirrored topics writable.
 
 Stop the producers at the source first, and keep "mrctl mirror run" running. The command
-waits until the source has not changed for --quiet, and all its records, settings and
-committed offsets are here. It then promotes all selected topics atomically, and prints
-their end offsets (the cut). If anything is missing or unknown, it promotes nothing.
+waits until the source has not changed for --quiet, and all its records, settings,
+committed offsets and queues are here. It then promotes all selected topics atomically, and
+prints their end offsets (the cut). If anything is missing or unknown, it promotes nothing.
 
 --dry-run changes nothing, and can run while the producers still write. It lists everything
 that would block the promotion, and then exits with code 10.
@@ -54,8 +54,8 @@ that would block the promotion, and then exits with code 10.
 --force promotes what has arrived, and lists what it gives up. A transaction may then be
 incomplete. Without --source, that list comes from the copier's last reports.
 
-Share groups (queues) are not copied. With --source, the command prints how to continue
-each one from its start offsets.`,
+If the copier runs with --no-protection, --no-schemas, --no-queues or --no-settings, give
+this command the same flags.`,
 		Example: cli.FormatExamples(
 			"mrctl mirror promote --source old.properties --all --dry-run",
 			"mrctl mirror promote --source old.properties --all",
@@ -67,6 +67,7 @@ each one from its start offsets.`,
 
 	p.source.bind(cmd)
 	p.filters.bindWithoutTopic(cmd)
+	bindOmissions(cmd, &p.cfg.Omissions)
 	cmd.Flags().StringArrayVar(&p.cfg.ResetGroups, "reset-group", nil,
 		"give the consumer group with this `name` the source's offsets in place of its own; can be repeated")
 	cmd.Flags().BoolVar(&p.all, "all", false, "promote all mirrored topics")

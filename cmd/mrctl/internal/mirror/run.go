@@ -24,12 +24,15 @@ func newRunCommand(o *cli.Options) *cobra.Command {
 	var cfg copier.Config
 	cmd := &cobra.Command{
 		Use:   "run --source FILE [--topic REGEXP]... [--group REGEXP]... [--existing] [--rate SIZE]",
-		Short: "Copy topics and committed offsets from the source, until interrupted",
-		Long: `Copy topics and committed offsets from the source, until interrupted.
+		Short: "Copy topics, committed offsets and queues from the source, until interrupted",
+		Long: `Copy topics, committed offsets and queues from the source, until interrupted.
 
 Every record keeps its offset, timestamp, key and headers. New topics, partitions and
 settings follow the source. The topics are read-only here until they are promoted.
 Topics that brokers and MirrorMaker write are left out, unless --topic has their exact name.
+
+The schemas and the DENY ACLs of the topics are copied too. If that is not possible, or if the
+source enforces ACLs and this cluster does not, the command fails before it creates anything.
 
 The command only reads from the source, and stores no state of its own. You can stop it
 at any time, and start it again on any machine.`,
@@ -63,6 +66,9 @@ at any time, and start it again on any machine.`,
 
 	source.bind(cmd)
 	filters.bind(cmd)
+	bindOmissions(cmd, &cfg.Omissions)
+	cmd.Flags().BoolVar(&cfg.Omissions.NoRecordTimes, "no-record-times", false,
+		"count retention and searches by time from the time at which each record is copied")
 	cmd.Flags().BoolVar(&cfg.Existing, "existing", false,
 		"make topics that already exist here read-only and follow the source, if the source continues their logs")
 	cmd.Flags().StringVar(&rate, "rate", "", "fetch at most this `size` per second, such as 20MB (default no limit)")

@@ -201,6 +201,10 @@ func deliveryNotes(q *multiraftv1.Queue) (notes []string) {
 			topic, addTopic(topic)))
 	}
 	for _, t := range q.GetTopics() {
+		if t.GetAwaitsPromotion() {
+			notes = append(notes, fmt.Sprintf("topic %s is a mirror, so its jobs wait for mrctl mirror promote",
+				t.GetName()))
+		}
 		if t.GetConsumersOnly() {
 			notes = append(notes, fmt.Sprintf("only Kafka consumers read topic %s; for all workers, run %s",
 				t.GetName(), addTopic(t.GetName())))

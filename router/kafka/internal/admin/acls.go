@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -42,6 +43,15 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 	var all []acl.Rule
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
+	}
+
+	// Kafka without an authorizer returns SECURITY_DISABLED, but this cluster lists its ACLs even then.
+	if err == nil && kafkatag.Authorization.IsIn(&req.UnknownTags) {
+		var isOn int64
+		if h.authorizer.Access.On() {
+			isOn = 1
+		}
+		kafkatag.Authorization.SetInt(&resp.UnknownTags, isOn)
 	}
 
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -70,8 +71,8 @@ func (h *ConfigHandler) DescribeConfigs(ctx context.Context, req *kmsg.DescribeC
 			got.Configs, err = h.describeResource(ctx, req, r)
 		}
 
-		if err == nil && req.IsFlexible() && h.hasCompactionOff(resource) {
-			got.UnknownTags.Set(settings.CompactionOffTag, []byte{1})
+		if err == nil && req.IsFlexible() && r.ResourceType == kmsg.ConfigResourceTypeTopic {
+			h.addMirrorTags(r.ResourceName, &got.UnknownTags)
 		}
 
 		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(err)
@@ -81,11 +82,15 @@ func (h *ConfigHandler) DescribeConfigs(ctx context.Context, req *kmsg.DescribeC
 	return resp
 }
 
-// hasCompactionOff reports whether r is a topic that keeps all records despite its cleanup policy.
-func (h *ConfigHandler) hasCompactionOff(r configResource) bool {
-	t, _ := h.broker.Table().Meta.TopicByName(r.name)
-	return r.resourceType == kmsg.ConfigResourceTypeTopic && metadata.CleanupPolicyOf(t.GetConfig()).Compact &&
-		!t.GetConfig().GetCompacting()
+// addMirrorTags adds the state of a topic that no setting shows, and that a mirror's copier needs.
+func (h *ConfigHandler) addMirrorTags(topic string, tags *kmsg.Tags) {
+	t, _ := h.broker.Table().Meta.TopicByName(topic)
+	if metadata.CleanupPolicyOf(t.GetConfig()).Compact && !t.GetConfig().GetCompacting() {
+		kafkatag.CompactionOff.Mark(tags)
+	}
+	if metadata.IsPromoted(t) {
+		kafkatag.PromotedMillis.SetInt(tags, t.GetMirror().GetPromotedMs())
+	}
 }
 
 // describeResource returns the configs that one entry of a DescribeConfigs request asks for.

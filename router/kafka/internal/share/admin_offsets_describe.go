@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/kafkatag"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
@@ -65,11 +66,15 @@ func (h *Admin) describeGroupOffsets(
 		g.Topics = h.describableTopics(ctx, queue.GetQueue())
 	}
 
+	group, isQueue := h.broker.Table().Meta.ShareGroup(g.GroupID)
 	for _, t := range g.Topics {
 		got := describedTopic{Topic: t.Topic}
 		denied := toKafkaError(h.authorizer.AuthorizeTopic(ctx, req, t.Topic))
 		if topic, ok := h.broker.Table().Meta.TopicByName(t.Topic); ok && denied == nil {
 			got.TopicID = h.metadataLookup.TopicUUID(topic.GetTopicId())
+			if isQueue && group.IsConsumersOnly(topic.GetTopicId()) {
+				kafkatag.ConsumersOnly.Mark(&got.UnknownTags)
+			}
 		}
 
 		for _, number := range t.Partitions {

@@ -1,0 +1,123 @@
+package clusters
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/internal/copyplan"
+	"github.com/multiraftd/multiraftd/mirror/source"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
+
+func protectionObstacle(remedy, format string, args ...any) error {
+	return &copyplan.Obstacle{Kind: copyplan.Protection, Problem: fmt.Sprintf(format, args...), Remedy: remedy}
+}
+
+// planProtection returns the DENY ACLs that this cluster lacks for topics of a source that enforces
+// ACLs. It needs no ALLOW, because a client without one can read nothing.
+func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics []string) ([]acl.Rule, error) {
+	access, err := c.Local.ListUsers(ctx)
+	if err != nil {
+		return nil, asProtectionObstacle(err)
+	}
+
+	switch {
+	case !access.GetAuthorization():
+		return nil, protectionObstacle("run mrctl cluster authorization on",
+			"the source enforces ACLs, but authorization is off here, so every client could read the records")
+	case p.Refusal != nil:
+		return nil, protectionObstacle("at the source, allow the user to Describe the cluster",
+			"the source may deny users access to its topics, but its ACLs cannot be read: %v", p.Refusal)
+	}
+
+	atSource, err := topicACLs(p.ACLs, topics)
+	if err != nil {
+		return nil, err
+	}
+
+	here, err := c.listLocalACLs(ctx)
+	if err != nil {
+		return nil, asProtectionObstacle(err)
+	}
+
+	missing := slices.DeleteFunc(atSource.List(), func(r acl.Rule) bool { return !r.Deny || isFence(r) || here.Has(r) })
+	if access.GetAuthenticationRequired() {
+		return missing, nil
+	}
+
+	planned := acl.New(append(here.List(), missing...))
+	for _, name := range topics {
+		if allowsAnonymousRead(planned, name) && !allowsAnonymousRead(atSource, name) {
+			return nil, protectionObstacle("remove that ACL, or run mrctl cluster authentication required",
+				"an ACL of this cluster lets clients without credentials read topic %s, and the source does not", name)
+		}
+	}
+	return missing, nil
+}
+
+// topicACLs converts the ACLs that cover any of the topics. It omits an ALLOW that it cannot convert.
+func topicACLs(resources []kmsg.DescribeACLsResponseResource, topics []string) (*acl.Rules, error) {
+	topics = slices.Sorted(slices.Values(topics))
+
+	rules := map[acl.Rule]bool{} // several spellings can normalize to one ACL
+	for _, resource := range resources {
+		if !coversAny(resource, topics) {
+			continue
+		}
+
+		for _, entry := range resource.ACLs {
+			rule, err := ConvertACL(resource, entry)
+			if err == nil {
+				rules[rule] = true
+			} else if rule.Deny {
+				return nil, protectionObstacle("replace that ACL at the source",
+					"the source's DENY for %q on %q cannot be represented here: %v",
+					entry.Principal, resource.ResourceName, err)
+			}
+		}
+	}
+	return acl.New(slices.Collect(maps.Keys(rules))), nil
+}
+
+func coversAny(r kmsg.DescribeACLsResponseResource, sortedTopics []string) bool {
+	i, isEqual := slices.BinarySearch(sortedTopics, r.ResourceName)
+	switch {
+	case r.ResourceType != kmsg.ACLResourceTypeTopic:
+		return false
+	case r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed:
+		return i < len(sortedTopics) && strings.HasPrefix(sortedTopics[i], r.ResourceName)
+	}
+	return isEqual || r.ResourceName == acl.AnyName
+}
+
+// isFence reports whether a DENY stops all producers, as an operator does at the source before a
+// promotion. Here it would stop the copier, and then the producers that have moved.
+func isFence(r acl.Rule) bool { return r.Principal == acl.AnyPrincipal && r.Operation == acl.Write }
+
+func allowsAnonymousRead(rules *acl.Rules, topic string) bool {
+	return rules.Decide(acl.Caller{Principal: acl.AnonymousPrincipal}, acl.Read,
+		acl.Resource{Kind: acl.Topic, Name: topic}).Allowed
+}
+
+// Protect adds the DENY ACLs of a plan. If this cluster rejects them, the error is an obstacle.
+func (c *Pair) Protect(ctx context.Context, plan Plan) error {
+	_, err := c.AddACLs(ctx, plan.MissingDenies)
+	return asProtectionObstacle(err)
+}
+
+// asProtectionObstacle returns an error of this cluster unchanged if a retry can help.
+func asProtectionObstacle(err error) error {
+	if err == nil || !Diagnose(err).NeedsOperator {
+		return err
+	}
+	return &copyplan.Obstacle{
+		Kind:    copyplan.Protection,
+		Problem: "the source's DENY ACLs cannot be copied to this cluster: " + err.Error(),
+		Cause:   err,
+	}
+}
