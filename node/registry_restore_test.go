@@ -54,7 +54,8 @@ func (f *registryFixture) wantRefusal(o backup.RestoreOptions, problem string) {
 	before := len(f.Nodes[1].core.Table().Meta.Topics())
 	_, err := backup.Restore(f.t.Context(), f.admin, o)
 	text := fmt.Sprint(err)
-	if !errors.Is(err, backup.ErrRefused) || !strings.Contains(text, problem) || !strings.Contains(text, "--no-schemas") {
+	isExplained := strings.Contains(text, problem) && strings.Contains(text, "--no-schemas")
+	if !errors.Is(err, backup.ErrRefused) || !isExplained {
 		f.t.Errorf("Restore(%+v) = %v, want a refusal with %q that names --no-schemas", o, err, problem)
 	}
 	if after := len(f.Nodes[1].core.Table().Meta.Topics()); after != before {
@@ -216,7 +217,8 @@ func TestSchemasOfCopiesNeedPermission(t *testing.T) {
 		must(t, err)
 
 		root := &registryFixture{t: t, admin: as("root")}
-		rest := registryClient{t, newHTTPClient(t, logins["root"]), []string{"https://" + n.HTTPAddr() + "/registry"}}
+		url := "https://" + n.HTTPAddr() + "/registry"
+		rest := registryClient{t, newHTTPClient(t, logins["root"]), []string{url}}
 		_, _, err = root.admin.CreateTopic(t.Context(), "orders", 1, 1)
 		must(t, err)
 
@@ -231,7 +233,8 @@ func TestSchemasOfCopiesNeedPermission(t *testing.T) {
 		}
 
 		restore := backup.RestoreOptions{Dir: root.backUp(o), Topics: o.Topics, As: "copy", NoProtection: true}
-		if _, err := backup.Restore(t.Context(), ada.admin, restore); !strings.Contains(fmt.Sprint(err), "--no-schemas") {
+		_, err = backup.Restore(t.Context(), ada.admin, restore)
+		if !strings.Contains(fmt.Sprint(err), "--no-schemas") {
 			t.Errorf("Restore() without read on %s = %v, want a refusal", registry.Topic, err)
 		}
 

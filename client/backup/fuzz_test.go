@@ -275,7 +275,8 @@ func FuzzSegment(f *testing.F) {
 					continue
 				}
 
-				if _, err := measureBatch(b, new(schemacopy.Scanner)); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
+				_, err := measureBatch(b, new(schemacopy.Scanner))
+				if err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
 					t.Errorf("measureBatch() = %v, want nil or ErrMalformed", err)
 				}
 			}

@@ -53,7 +53,9 @@ func (r *restoreRun) planSchemas(ctx context.Context, p *restorePlan) error {
 	var err error
 	p.schemas.Source, err = r.loadSchemas(ctx, *selection)
 	if err != nil && ctx.Err() == nil {
-		return &copyplan.Obstacle{Kind: copyplan.Schemas, Problem: "cannot read the schemas: " + err.Error(), Cause: err}
+		return &copyplan.Obstacle{
+			Kind: copyplan.Schemas, Problem: "cannot read the schemas: " + err.Error(), Cause: err,
+		}
 	}
 	if err != nil {
 		return err

@@ -86,7 +86,8 @@ func (c *topicClient) findWriteObstacle(ctx context.Context, t *metav1.Topic) (*
 
 	switch {
 	case isExternal:
-		finding.Why = "consumer group " + registry.ExternalGroup + " has members, so another registry owns topic _schemas"
+		finding.Why = "consumer group " + registry.ExternalGroup + " has members, " +
+			"so another registry owns topic _schemas"
 		finding.Try = "keep using that registry, or stop it to switch to the built-in one"
 	case len(t.GetPartitions()) > 1:
 		finding.Why = fmt.Sprintf("topic _schemas has %d partitions, but must have one", len(t.GetPartitions()))
