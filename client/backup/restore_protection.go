@@ -116,6 +116,17 @@ func (r Rule) forTopic(name string) Rule {
 	return r
 }
 
+// withMembers returns the ACL, and a copy for each of the given members of its group. Adding a membership instead
+// would also grant the group's permissions.
+func (r Rule) withMembers(membersByGroup map[string][]string) []Rule {
+	all := []Rule{r}
+	for _, member := range membersByGroup[r.Principal] {
+		r.Principal = member
+		all = append(all, r)
+	}
+	return all
+}
+
 func topicDenies(rules []Rule) []Rule {
 	return slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool { return !r.Deny || r.Kind != topicResource })
 }
@@ -149,14 +160,8 @@ func (r *restoreRun) deniesToAdd(p *restorePlan, source, target *Access) (added 
 		}
 
 		for _, rule := range wanted {
-			if !rule.coversTopic(t.Name) {
-				continue
-			}
-
-			// A membership would also grant the group's permissions, so its members are denied by name.
-			for _, principal := range append([]string{rule.Principal}, lostMembers[rule.Principal]...) {
-				rule.Principal = principal
-				needs = append(needs, rule.forTopic(name))
+			if rule.coversTopic(t.Name) {
+				needs = append(needs, rule.forTopic(name).withMembers(lostMembers)...)
 			}
 		}
 		added = append(added, missingRules(needs, has)...)

@@ -31,6 +31,7 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //
 //   - the records that were stored before t
 //   - the topics that were created after the earlier point
+//   - further deny ACLs
 //   - with o.NoRewind, the committed offsets, capped at the end of the restored records
 //
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
@@ -155,7 +156,7 @@ func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, 
 		Cluster:  base.Cluster,
 		Began:    base.Began,
 		Ended:    u.restoreTime,
-		Access:   base.Access,
+		Access:   base.Access.withLaterProtection(after.Access),
 		Defaults: base.Defaults,
 		Topics:   slices.Clone(after.Topics),
 	}

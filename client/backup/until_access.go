@@ -1,0 +1,27 @@
+package backup
+
+import (
+	"cmp"
+	"slices"
+)
+
+// withLaterProtection returns the users and ACLs of a restore point, plus what protected the topics at the next
+// point. That may have applied at the restore time already. Both arguments may be nil.
+func (a *Access) withLaterProtection(later *Access) *Access {
+	if later == nil || !later.Authorization {
+		return a
+	}
+
+	combined := *cmp.Or(a, &Access{})
+	combined.Authorization = true
+	combined.AuthenticationRequired = combined.AuthenticationRequired || later.AuthenticationRequired
+
+	newMembers := membersMissingFrom(later, &combined)
+	var denies []Rule
+	for _, rule := range topicDenies(later.Rules) {
+		denies = append(denies, rule.withMembers(newMembers)...)
+	}
+
+	combined.Rules = slices.Concat(combined.Rules, missingRules(denies, combined.Rules))
+	return &combined
+}
