@@ -384,6 +384,13 @@ func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 		KeepOffsets: true,
 		BaseOffset:  n.status(l.group).HighWatermark + raftcore.Offset(d.rnd.IntN(30)),
 	})
+
+	// Most batches carry an original append time, up to 4 seconds before or 1 second after the log time.
+	now := n.status(l.group).LogTimeMillis
+	if ids[0]%4 != 0 && now > 0 && n.routerCore.Table().Meta.Version().Has(raftcore.FeatureCompleteCopies) {
+		command.Options.AppendTimeMillis = now + 1000 - int64(ids[0]*769%5000)
+	}
+
 	n.routerCore.Dispatch(dispatch.Routed{
 		Group: l.group,
 		Msg: &actors.Propose{Command: command, Reply: proposeReplyFunc(func(res actors.ProposeResult) {

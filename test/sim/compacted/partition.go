@@ -17,7 +17,7 @@ import (
 // modelRecord is a record that the partition has accepted, with the state of its compaction.
 type modelRecord struct {
 	record
-	appendTimeMillis int64        // timestamp of the Raft entry that holds the record
+	appendTimeMillis int64        // time of the Raft entry, or the original time of a copied batch
 	nextWithSameKey  *modelRecord // the next record with the same key, or nil
 	// compactedAtMillis is when compaction first finished processing this record, or 0 if it has
 	// not yet. The time is the highest Raft entry timestamp at the end of that compaction pass.
@@ -35,8 +35,13 @@ type Partition struct {
 	latestByKey           map[string]*modelRecord
 	state                 partition.Summary
 	latestEntryTimeMillis int64
-	compactionCommands    []partition.Command
-	decodedBatches        batchCache
+	// copiedTimeMin is the earliest append time that a copied batch may get, and isLastBatchCopied
+	// reports whether that is the time of the last batch instead of the log time.
+	copiedTimeMin     int64
+	isLastBatchCopied bool
+
+	compactionCommands []partition.Command
+	decodedBatches     batchCache
 
 	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
 	// log. Together they let the model read the partition with the product's own code.
@@ -97,6 +102,10 @@ type CompactionCounts struct {
 
 // Apply adds the next entry of the partition's log to the model, and checks the entry's effect.
 func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects CompactionCounts, err error) {
+	if len(p.records) > 0 && !p.isLastBatchCopied {
+		p.copiedTimeMin = p.latestEntryTimeMillis
+	}
+
 	p.latestEntryTimeMillis = max(p.latestEntryTimeMillis, a.Entry.Time)
 	p.entries[a.Position.Index] = raftEntry{a.Position, a.Data}
 	if err := p.kv.Commit(a.Writes, true); err != nil {
@@ -177,11 +186,18 @@ func (p *Partition) appendBatch(c partition.Command, a *AppliedEntry, base raftc
 			base, p.state.HighWatermark, c.Options)
 	}
 
+	appendTime := p.latestEntryTimeMillis
+	p.isLastBatchCopied = c.Options.AppendTimeMillis != 0
+	if p.isLastBatchCopied {
+		appendTime = min(max(c.Options.AppendTimeMillis, p.copiedTimeMin), appendTime)
+		p.copiedTimeMin = appendTime
+	}
+
 	batch := bytes.Clone(c.Body)
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
 	records, err := p.decodedBatches.decode(batch)
 	for i := range records {
-		r := &modelRecord{record: records[i], appendTimeMillis: p.latestEntryTimeMillis}
+		r := &modelRecord{record: records[i], appendTimeMillis: appendTime}
 		if r.Key != nil {
 			if previous := p.latestByKey[string(r.Key)]; previous != nil {
 				previous.nextWithSameKey = r
