@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -129,4 +131,39 @@ func checkConsumersReachEnd(t *testing.T, c *cluster) {
 	if len(got) != 1 || got[0].GetCommitted() != timedEndOffset || got[0].GetLag() != 0 {
 		t.Errorf("restored committed offsets = %v, want offset %d without lag", got, timedEndOffset)
 	}
+}
+
+// TestUnfinishedRestoreKeepsExpired checks that an interrupted restore outlasts the pause of a finished one, and
+// that a time needs keep_offsets, which has the permission check.
+func TestUnfinishedRestoreKeepsExpired(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startTimedCluster(t, 1)
+		topic := client.NewTopic{Name: "timed", Partitions: 1, Replicas: 1, Restore: &multiraftv1.TopicRestore{}}
+		topic.Retention.Age = timedRetention
+		_, _, err := c.goClient.CreateTopicOf(c.ctx, client.NewRequestID(), topic)
+		must(t, err)
+
+		batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{}})
+		must(t, err)
+
+		for _, keepOffsets := range []bool{false, true} {
+			p, err := c.goClient.NewProducer(c.ctx, "timed", client.ProducerConfig{KeepOffsets: keepOffsets})
+			must(t, err)
+
+			_, err = p.AppendBatchWithTime(c.ctx, 0, batch, time.Now().Add(-time.Hour))
+			must(t, err)
+
+			err = p.Close(c.ctx)
+			if keepOffsets && err != nil || !keepOffsets && !errors.Is(err, client.InvalidArgument) {
+				t.Errorf("timed append with KeepOffsets %v = %v, want success only with it", keepOffsets, err)
+			}
+		}
+
+		testkit.AdvanceClock(t, 3*timedRetention)
+		if got := describeTimed(c).GetPartitions()[0]; got.GetLogStart() != 0 || got.GetHighWatermark() != 1 {
+			t.Errorf("partition of an unfinished restore = %v, want its expired record", got)
+		}
+	})
 }
