@@ -11,10 +11,10 @@ import (
 // reads the records and restores the backups of the other.
 func TestRollingUpgradeWithBothClients(t *testing.T) {
 	r := newUpgradeCluster(t, previousRelease)
-	r.useBothClients("old")
+	r.useBothClients("old", "--no-record-times")
 
 	r.rollingRestart(thisBuild, 1, 2)
-	r.useBothClients("mixed")
+	r.useBothClients("mixed", "--no-record-times")
 
 	r.rollingRestart(thisBuild, 3)
 	r.finalize()
@@ -23,14 +23,15 @@ func TestRollingUpgradeWithBothClients(t *testing.T) {
 
 type mrctlFunc func(stdin string, args ...string) string
 
-func (r *upgradeCluster) useBothClients(stage string) {
-	r.writeAndRead(stage+"-by-old", r.runOldMrctl, r.runMrctl)
+// useBothClients passes restoreFlags only to this build's mrctl.
+func (r *upgradeCluster) useBothClients(stage string, restoreFlags ...string) {
+	r.writeAndRead(stage+"-by-old", r.runOldMrctl, r.runMrctl, restoreFlags...)
 	r.writeAndRead(stage+"-by-new", r.runMrctl, r.runOldMrctl)
 }
 
 // writeAndRead creates a topic, a consumer group, a queue, a user and a backup with one mrctl, and
 // checks them with the other.
-func (r *upgradeCluster) writeAndRead(name string, writer, reader mrctlFunc) {
+func (r *upgradeCluster) writeAndRead(name string, writer, reader mrctlFunc, restoreFlags ...string) {
 	backup := filepath.Join(r.t.TempDir(), "backup")
 	writer("", "topic", "create", name, "--partitions", "1")
 	writer(numberedLines(), "produce", name, "--compress", "zstd")
@@ -43,7 +44,7 @@ func (r *upgradeCluster) writeAndRead(name string, writer, reader mrctlFunc) {
 
 	reader("", "cluster", "health")
 	reader("", "backup", "verify", backup)
-	reader("", "restore", backup, "--topic", name, "--as", name+"-restored")
+	reader("", append([]string{"restore", backup, "--topic", name, "--as", name + "-restored"}, restoreFlags...)...)
 
 	for _, check := range []struct{ command, want string }{
 		{"consume " + name + " --to end", numberedLines() + "last\n"},

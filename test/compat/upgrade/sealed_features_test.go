@@ -47,7 +47,7 @@ func TestFeaturesWorkOnSealedRecords(t *testing.T) {
 	testkit.Step(t, "backup", func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "backup")
 		c.runMrctl("", "backup", dir, "--topic", "old", "--no-consumers")
-		c.runMrctl("", "restore", dir, "--topic", "old", "--as", "restored")
+		c.runMrctl("", "restore", dir, "--topic", "old", "--as", "restored", "--no-record-times")
 		c.verifyRecords("restored")
 	})
 	testkit.Step(t, "recovery", func(*testing.T) { c.recoverFromNode1() })
