@@ -275,7 +275,7 @@ func FuzzSegment(f *testing.F) {
 					continue
 				}
 
-				_, err := measureBatch(b, new(schemacopy.Scanner))
+				_, err = measureBatch(b, new(schemacopy.Scanner))
 				if err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
 					t.Errorf("measureBatch() = %v, want nil or ErrMalformed", err)
 				}
