@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -98,8 +99,7 @@ const invalidUserName = "a:b"
 func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) (allowed bool) {
 	for r := range l.acls { // a deny always wins: the order does not matter
 		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.AnyPrincipal) &&
-			r.Operation == op && r.Kind == resource.Kind &&
-			(r.Name == resource.Name || r.Prefixed && strings.HasPrefix(resource.Name, r.Name))
+			r.Operation == op && r.Kind == resource.Kind && matchesName(r, resource.Name)
 		if matches && r.Deny {
 			return false
 		}
@@ -137,6 +137,9 @@ type aclModel struct {
 	stateByLogIndex []*aclState
 	stateByRevision []*aclState
 	userByID        map[uint64]userIdentity // the user that owns each ID; IDs must never be reused
+
+	clusterVersion raftcore.Version  // the highest of the applied entries
+	topicNames     map[uint64]string // of the topics that exist or can be undeleted, by ID
 }
 
 func newACLModel() aclModel {
@@ -151,23 +154,33 @@ func newACLModel() aclModel {
 func (l *aclModel) latest() *aclState { return l.stateByRevision[len(l.stateByRevision)-1] }
 
 // onEntryApplied advances the ACL model if the entry belongs to the metadata Raft group.
-func (a *aclChecker) onEntryApplied(g raftcore.GroupID, data []byte) {
-	if a != nil && g == raftcore.MetadataGroup {
-		a.applyEntry(data, a.sim.eventLoop.now)
+func (a *aclChecker) onEntryApplied(reference actors.Machine, data []byte) {
+	if m, isMetadata := reference.(*metadata.StateMachine); a != nil && isMetadata {
+		a.applyEntry(data, m.State(), a.sim.eventLoop.now)
 	}
 }
 
-func (l *aclModel) applyEntry(data []byte, now time.Duration) {
+// applyEntry takes only the names of the topics from after, which is the product's state after the entry.
+func (l *aclModel) applyEntry(data []byte, after *metadata.State, now time.Duration) {
+	names := map[uint64]string{}
+	for _, t := range after.Topics() {
+		names[t.GetTopicId()] = t.GetName()
+	}
+	for _, d := range after.Deleted() {
+		names[d.GetTopic().GetTopicId()] = d.GetTopic().GetName()
+	}
+
 	if e, err := raftcore.DecodeEntry(data); err == nil {
+		l.clusterVersion = max(l.clusterVersion, e.Version)
 		for _, payload := range e.Payloads {
-			l.applyCommand(payload, now)
+			l.applyChange(l.accessChange(payload, names), now)
 		}
 	}
+	l.topicNames = names
 	l.stateByLogIndex = append(l.stateByLogIndex, l.latest())
 }
 
-func (l *aclModel) applyCommand(payload []byte, now time.Duration) {
-	c := decodeAccessChange(payload)
+func (l *aclModel) applyChange(c *metav1.ChangeAccess, now time.Duration) {
 	if c == nil {
 		return
 	}
@@ -195,13 +208,38 @@ func (l *aclModel) registerUniqueUserID(u *metav1.User, a userAccount) bool {
 	return l.userByID[u.GetUserId()] == identity
 }
 
-// decodeAccessChange returns the ChangeAccess command in payload, or nil for any other command.
-func decodeAccessChange(payload []byte) *metav1.ChangeAccess {
+// accessChange returns how a command changes the users and ACLs, or nil. A topic that is undeleted under a new
+// name keeps its deny ACLs.
+func (l *aclModel) accessChange(payload []byte, namesAfter map[uint64]string) *metav1.ChangeAccess {
 	var c metav1.Command
 	if proto.Unmarshal(payload, &c) != nil {
 		return nil
 	}
-	return c.GetChangeAccess()
+
+	id, newName := c.GetUndeleteTopic().GetTopicId(), c.GetUndeleteTopic().GetName()
+	oldName := l.topicNames[id]
+	if newName == "" || newName == oldName || newName != namesAfter[id] ||
+		!l.clusterVersion.Has(raftcore.FeatureCompleteCopies) {
+		return c.GetChangeAccess()
+	}
+
+	l.topicNames[id] = newName
+	var change metav1.ChangeAccess
+	for r := range l.latest().acls { // the ACLs form a set: the order does not matter
+		if r.Deny && matchesName(r, oldName) && !matchesName(r, newName) {
+			r.Name, r.Prefixed = newName, false
+			change.Rules = append(change.Rules, metadata.RuleToProto(r))
+		}
+	}
+
+	if len(change.Rules) == 0 {
+		return nil
+	}
+	return &change
+}
+
+func matchesName(r acl.Rule, name string) bool {
+	return r.Name == name || r.Prefixed && strings.HasPrefix(name, r.Name)
 }
 
 // newUser returns a user record with a fake credential, in which passwordByte represents the

@@ -269,7 +269,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 			sim.transactions.onEntryApplied(s.Group, applied)
 			sim.tiering.onEntryApplied(n, s.Group, m.stateMachine, applied)
 			sim.rebalanceDriver.onEntryApplied(m, applied)
-			sim.aclChecker.onEntryApplied(s.Group, data)
+			sim.aclChecker.onEntryApplied(m.stateMachine, data)
 		}
 	}
 
