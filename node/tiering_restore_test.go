@@ -375,3 +375,21 @@ func TestRestoreFromHangingBucketEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreFromRemoteNeedsOffsets(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1, neverSweep)
+		c.produce(4)
+		c.awaitIndexed()
+		q := c.loseAllDisks()
+
+		files, err := filepath.Glob(filepath.Join(c.store.String(), "*", remoteformat.ConsumersName))
+		must(t, err)
+		must(t, os.Remove(files[0]))
+
+		restored, _, err := c.restoreInto(q.ctx, q, false)
+		if !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), "--no-consumers") || len(restored) > 0 {
+			t.Errorf("RestoreFromRemote() = %d topics, %v, want none and a refusal", len(restored), err)
+		}
+	})
+}

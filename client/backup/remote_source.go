@@ -22,7 +22,8 @@ type remoteSource struct {
 	prefix   string // of the cluster's files in location
 	catalog  *remoteformat.Catalog
 
-	objectByFile map[string]remoteObject // complete once the manifest is built
+	objectByFile    map[string]remoteObject // complete once the manifest is built
+	offsetsObstacle error                   // why the committed offsets are unknown, if they are
 
 	mu      sync.Mutex
 	isNoted map[string]bool

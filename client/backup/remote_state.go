@@ -50,8 +50,11 @@ func (s *remoteSource) loadCommittedOffsets(ctx context.Context, topics []*Topic
 	file := s.prefix + remoteformat.ConsumersName
 	data, err := s.readFile(ctx, file)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.note("the bucket has no committed offsets: before consumers start, set their offsets with " +
-			"mrctl consumer reset, or they may skip the restored records")
+		s.offsetsObstacle = &copyplan.Obstacle{
+			Kind: copyplan.Consumers,
+			Problem: "the bucket has no committed offsets, so consumers may skip the restored records unless you " +
+				"set their offsets with mrctl consumer reset",
+		}
 		return nil
 	}
 	if err != nil {
@@ -60,10 +63,11 @@ func (s *remoteSource) loadCommittedOffsets(ctx context.Context, topics []*Topic
 
 	consumers, err := remoteformat.DecodeConsumers(data)
 	if err != nil {
-		return &copyplan.Obstacle{
+		s.offsetsObstacle = &copyplan.Obstacle{
 			Kind: copyplan.Consumers, Problem: fmt.Sprintf("cannot read %s: %v", file, err),
 			Remedy: "restore the file from an earlier version of the bucket",
 		}
+		return nil
 	}
 
 	byID := map[uint64]*Topic{}

@@ -79,6 +79,10 @@ func (r *restoreRun) describeTargetGroup(ctx context.Context, name string) (targ
 // planCommittedOffsets refuses a restore that could not commit the offsets of a consumer group. Its consumers
 // would start at the end of the restored topic, and skip the records that they had not read.
 func (r *restoreRun) planCommittedOffsets(ctx context.Context, p *restorePlan) error {
+	if r.remote != nil && r.remote.offsetsObstacle != nil {
+		return r.remote.offsetsObstacle
+	}
+
 	saved := r.savedOffsets(p.topics)
 	groups := slices.Sorted(maps.Keys(saved))
 	isInUse := make([]bool, len(groups))

@@ -34,7 +34,7 @@ func TestRestoreFromRemoteReadsOldObjects(t *testing.T) {
 	dir := r.startTiering()
 
 	r.upgradeWithFullStop()
-	r.awaitBucketFiles(dir, "*/topics.json", "*/*/*/index/*")
+	r.awaitBucketFiles(dir, "*/topics.json", "*/consumers.json", "*/*/*/index/*")
 
 	target := newUpgradeCluster(t, previousRelease)
 	target.runMrctl("", "restore", "--from-remote", dir, "--no-record-times")
@@ -56,7 +56,9 @@ func TestRestoreFromRemoteReadsOldBucket(t *testing.T) {
 	r.awaitBucketFiles(dir, "*/topics.json", "*/*/*/index/of-*2-*3-2-*")
 
 	target := newUpgradeCluster(t, previousRelease)
-	target.runMrctl("", "restore", "--from-remote", dir, "--no-protection", "--no-record-times", "--no-schemas")
+	target.upgradeWithFullStop()
+	target.runMrctl("", "cluster", "finalize")
+	target.runMrctl("", "restore", "--from-remote", dir, "--no-protection", "--no-consumers")
 	if got := target.readTopic("events"); got != "kept\n" {
 		t.Errorf("read %q, want the record kept", got)
 	}
