@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/multiraftd/multiraftd/internal/objstore"
 )
 
 // Get opens a file for download and returns its size. It implements backup.Place.
@@ -81,6 +84,9 @@ func (d *resumableDownload) reopenAtReadOffset() (err error) {
 	}
 
 	d.body, _, _, err = d.bucket.s3Client.GetObject(d.ctx, d.bucket.bucketName, d.objectKey, o)
+	if statusOf(err) == http.StatusPreconditionFailed { // only the manifest is ever replaced
+		return objstore.ErrChanged
+	}
 	return err
 }
 

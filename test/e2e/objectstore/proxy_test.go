@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // fault is something that goes wrong with one request.
@@ -161,6 +162,7 @@ func (p *faultProxy) forward(req *heldRequest) (*http.Response, []byte) {
 		req.Body = io.NopCloser(bytes.NewReader(req.body))
 	}
 
+	began := time.Now()
 	resp, err := p.transport.RoundTrip(req.Request)
 	if err != nil {
 		p.t.Logf("%s %s: %v", req.Method, req.URL, err) // a store may reject an upload without reading it
@@ -171,6 +173,9 @@ func (p *faultProxy) forward(req *heldRequest) (*http.Response, []byte) {
 	content, err := io.ReadAll(resp.Body)
 	if err != nil {
 		p.t.Errorf("%s %s: %v", req.Method, req.URL, err)
+	}
+	if took := time.Since(began); resp.StatusCode >= http.StatusInternalServerError || took > 5*time.Second {
+		p.t.Logf("%s %s: %s after %v: %.300s", req.Method, req.URL, resp.Status, took, content)
 	}
 	return resp, content
 }

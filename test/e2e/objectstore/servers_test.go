@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -39,6 +40,7 @@ func (s *servers) addr(i int) string { return fmt.Sprintf("127.0.0.1:%d", s.base
 func (s *servers) command(args []string) *exec.Cmd {
 	cmd := exec.CommandContext(s.Context(), args[0], args[1:]...)
 	cmd.Dir = s.dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a test that times out runs no cleanup
 	cmd.Env = append(os.Environ(), "HOME="+s.dir, "CEPH_CONF="+filepath.Join(s.dir, "ceph.conf"),
 		"MINIO_ROOT_USER="+accessKey, "MINIO_ROOT_PASSWORD="+secretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off")
 	return cmd
