@@ -269,7 +269,8 @@ func TestQueueBackupNeedsNoNewACLs(t *testing.T) {
 			client.Allow("partial", "read", "topic:*"), client.Allow("partial", "describe", "group:*"),
 			client.Deny("partial", "describe", "group:q")))
 		partial := openClient(t, client.Config{Addrs: clientAddrs(cluster), User: "partial", Password: "pw"})
-		if _, err := backup.Backup(root.ctx, partial, backup.Options{Dir: t.TempDir()}); !errors.Is(err, client.NotAllowed) {
+		_, err := backup.Backup(root.ctx, partial, backup.Options{Dir: t.TempDir()})
+		if !errors.Is(err, client.NotAllowed) {
 			t.Errorf("Backup() by a user who may not describe the queue = %v, want NOT_ALLOWED", err)
 		}
 

@@ -94,9 +94,9 @@ func (b *backupRun) hasLeftTopic(ctx context.Context, queue string, topicID uint
 	ctx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
 
+	isTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == topicID }
 	queues, err := b.client.Queues().List(ctx)
 	return err == nil && !slices.ContainsFunc(queues, func(q *multiraftv1.Queue) bool {
-		return q.GetGroup() == queue &&
-			slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == topicID })
+		return q.GetGroup() == queue && slices.ContainsFunc(q.GetTopics(), isTopic)
 	})
 }

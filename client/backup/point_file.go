@@ -160,7 +160,8 @@ func (b *backupRun) loadPointIfIntact(ctx context.Context, m *Manifest, i int) (
 	case errors.Is(err, ErrDamaged):
 		b.lostFiles[m.Points[i].file.File] = err
 	case err != nil:
-		return false, fmt.Errorf("backup: read the restore point of %s: %w", m.Points[i].Ended.Format(time.RFC3339), err)
+		return false, fmt.Errorf("backup: read the restore point of %s: %w",
+			m.Points[i].Ended.Format(time.RFC3339), err)
 	}
 	return err == nil, nil
 }

@@ -109,7 +109,7 @@ func (b *backupRun) planRepairs(ctx context.Context, m *Manifest) (repairs []seg
 				needed := neededFrom[partitionCopyID{topicPartition{t.ID, p.Partition}, p.Generation}]
 				for _, s := range p.Segments {
 					if b.lostFiles[s.File] != nil && needed < s.End {
-						repairs = append(repairs, segmentRepair{topic: t, partition: p, lost: s, from: max(s.Start, needed)})
+						repairs = append(repairs, segmentRepair{t, p, s, max(s.Start, needed), nil})
 					}
 				}
 			}
@@ -233,5 +233,6 @@ func (b *backupRun) checkNoFileLost(m *Manifest) error {
 		advice = "This run has stored a complete restore point. Runs fail until --keep has dropped the restore " +
 			"points that need these files; to end that sooner, put the files back, or lower --keep"
 	}
-	return fmt.Errorf("backup: %s: %w: %s. %s", b.destination.displayName, ErrDamaged, formatTruncatedList(texts), advice)
+	return fmt.Errorf("backup: %s: %w: %s. %s", b.destination.displayName, ErrDamaged,
+		formatTruncatedList(texts), advice)
 }

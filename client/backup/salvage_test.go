@@ -66,7 +66,8 @@ func (s *salvageSample) salvage(t *testing.T, damage string, data []byte) int {
 			return o.first <= info.BaseOffset && info.EndOffset() <= o.end
 		})
 		if isSaved == isLost {
-			t.Fatalf("%s: offset %d is saved = %t and lost = %t, want one of them", damage, info.BaseOffset, isSaved, isLost)
+			t.Fatalf("%s: offset %d is saved = %t and lost = %t, want one of them",
+				damage, info.BaseOffset, isSaved, isLost)
 		}
 	}
 	return len(saved)

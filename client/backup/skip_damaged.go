@@ -194,7 +194,8 @@ func (r *restoreRun) skipDamagedPoints(ctx context.Context) error {
 				return fmt.Errorf("the backup has no readable restore point: %w", err)
 			}
 
-			r.options.Note(fmt.Sprintf("skipped: the restore point of %s: %v", m.Points[i].Ended.Format(time.RFC3339), err))
+			r.options.Note(fmt.Sprintf("skipped: the restore point of %s: %v",
+				m.Points[i].Ended.Format(time.RFC3339), err))
 			m.Points = slices.Delete(m.Points, i, i+1)
 		}
 	}

@@ -64,7 +64,8 @@ func TestCorruptOldPointDoesNotStopBackups(t *testing.T) {
 	res, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrDamaged, "the file is missing", "complete restore point")
 	if len(res.Points) != 3 || len(res.Manifest.Points) != 2 {
-		t.Errorf("Backup() returned %d points, %d of them readable, want 3 and 2", len(res.Points), len(res.Manifest.Points))
+		t.Errorf("Backup() returned %d points, %d of them readable, want 3 and 2",
+			len(res.Points), len(res.Manifest.Points))
 	}
 
 	r.backupWithRestorePoints(p, 3)

@@ -224,7 +224,8 @@ func (s *storm) through(run *proxiedRun, use func(context.Context, backup.Place)
 
 func (s *storm) backUp(run *proxiedRun) error {
 	return s.through(run, func(ctx context.Context, p backup.Place) error {
-		res, err := backup.Backup(ctx, s.client, backup.Options{Place: p, Keep: 5, Timeout: stormTimeout, NoManifest: true})
+		options := backup.Options{Place: p, Keep: 5, Timeout: stormTimeout, NoManifest: true}
+		res, err := backup.Backup(ctx, s.client, options)
 		// A run that copies a missing file again would hide that an earlier run has deleted it.
 		if res != nil && !run.isStopped && len(res.Notes) > 0 {
 			s.Errorf("Backup() warned %q, want no warning", res.Notes)
@@ -265,7 +266,8 @@ func (s *storm) restoreAndCompare() (records int) {
 		testkit.Must(s, err)
 
 		if !reflect.DeepEqual(got, want) {
-			s.Errorf("partition %d: the %d restored records differ from the source's %d", partition, len(got), len(want))
+			s.Errorf("partition %d: the %d restored records differ from the source's %d",
+				partition, len(got), len(want))
 		}
 		records += len(got)
 	}

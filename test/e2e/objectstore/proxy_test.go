@@ -172,7 +172,7 @@ func (p *faultProxy) forward(req *heldRequest) (*http.Response, []byte) {
 
 	content, err := io.ReadAll(resp.Body)
 	if err != nil {
-		p.t.Errorf("%s %s: %v", req.Method, req.URL, err)
+		p.t.Errorf("read the response to %s %s: %v", req.Method, req.URL, err)
 	}
 	if took := time.Since(began); resp.StatusCode >= http.StatusInternalServerError || took > 5*time.Second {
 		p.t.Logf("%s %s: %s after %v: %.300s", req.Method, req.URL, resp.Status, took, content)

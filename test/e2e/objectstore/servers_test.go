@@ -49,7 +49,7 @@ func (s *servers) command(args []string) *exec.Cmd {
 func (s *servers) run(args ...string) {
 	s.Helper()
 	if out, err := s.command(args).CombinedOutput(); err != nil {
-		s.Fatalf("%v: %v\n%s\n%s", args, err, out, localcluster.ReadLogTail(filepath.Join(s.dir, "log")))
+		s.Fatalf("run %v: %v\n%s\n%s", args, err, out, localcluster.ReadLogTail(filepath.Join(s.dir, "log")))
 	}
 }
 

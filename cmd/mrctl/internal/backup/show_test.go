@@ -100,7 +100,8 @@ func TestMaxAgeFailsForMissingFile(t *testing.T) {
 
 		out, err := check()
 		if !errors.Is(err, cli.ErrCheckFailed) || !strings.Contains(out, strings.TrimSuffix(pattern, "*")) {
-			t.Errorf("checkNoFileMissing() without %s = %q, %v, want a failed check that names the file", pattern, out, err)
+			t.Errorf("checkNoFileMissing() without %s = %q, %v, want a failed check that names the file",
+				pattern, out, err)
 		}
 	}
 }
