@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/share"
@@ -207,4 +209,23 @@ func TestQueueOfTargetIsUntouched(t *testing.T) {
 		s.here.wantJobs("audit", "a", "b")
 		s.here.wantJobs("jobs", "own job")
 	})
+}
+
+// takeQueueName gives a consumer group here the name of a queue at the source.
+func (s *scene) takeQueueName() {
+	s.here.commit("jobs", 0)
+	s.old.createQueueAtStart("jobs", "orders")
+	s.awaitFinding(safety.FixOrOmitQueue.For("jobs"))
+	s.here.awaitProblem("queue jobs cannot be copied")
+	wantText(s.t, s.forceDryRun().Obstacles, "queue jobs cannot be copied")
+	s.wantRefusal("queue jobs cannot be copied", safety.FixOrOmitQueue.For("jobs"))
+}
+
+// createOwnQueue creates a queue in both clusters that no copier copies. It starts at the end here.
+func (s *scene) createOwnQueue() {
+	s.run(copier.Config{Omissions: clusters.Omissions{NoQueues: true}})
+	s.old.createQueueAtStart("jobs", "orders")
+	s.wait(2 * time.Second)
+	s.here.createQueue("jobs")
+	s.wantRefusal(safety.CopyOrOmitQueue.For("jobs"))
 }

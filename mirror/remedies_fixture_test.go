@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -216,4 +217,36 @@ func withLeaderlessOffsetsTopic(resp kmsg.Response) {
 			Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: -1}},
 		})
 	}
+}
+
+// rewriteResponses replaces a text by one of the same length in all that the source sends.
+func (s *scene) rewriteResponses(from, to string) {
+	var count atomic.Int64
+	s.old.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := testkit.NetworkOf(s.t).Dial(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &rewritingConn{conn, []byte(from), []byte(to), &count}, nil
+	}
+
+	s.run(copier.Config{})
+	s.t.Cleanup(func() {
+		if count.Load() == 0 {
+			s.t.Errorf("no response contained %q", from)
+		}
+	})
+}
+
+type rewritingConn struct {
+	net.Conn
+	from, to []byte
+	count    *atomic.Int64
+}
+
+func (c *rewritingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.count.Add(int64(bytes.Count(p[:n], c.from)))
+	copy(p, bytes.ReplaceAll(p[:n], c.from, c.to))
+	return n, err
 }

@@ -1,15 +1,11 @@
 package mirror
 
 import (
-	"bytes"
-	"context"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"net"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -484,33 +480,6 @@ func (s *scene) fallBehindSource() {
 	s.wantRefusal(safety.ReplaceOffsets.For("billing"))
 }
 
-// takeQueueName gives a consumer group here the name of a queue at the source.
-func (s *scene) takeQueueName() {
-	s.here.commit("jobs", 0)
-	s.old.createQueueAtStart("jobs", "orders")
-	s.awaitFinding(safety.FixOrOmitQueue.For("jobs"))
-	wantText(s.t, s.forceDryRun().Obstacles, "queue jobs cannot be copied")
-	s.wantRefusal("queue jobs cannot be copied", safety.FixOrOmitQueue.For("jobs"))
-}
-
-// createOwnQueue creates a queue in both clusters that no copier copies. It starts at the end here.
-func (s *scene) createOwnQueue() {
-	s.run(copier.Config{Omissions: clusters.Omissions{NoQueues: true}})
-	s.old.createQueueAtStart("jobs", "orders")
-	s.wait(2 * time.Second)
-	s.here.createQueue("jobs")
-	s.wantRefusal(safety.CopyOrOmitQueue.For("jobs"))
-}
-
-func (s *scene) useCustomStrategy() {
-	s.rewriteResponses("TopicRecordNameStrategy", "com.example.OwnStrategy")
-	s.old.configureOrders(map[string]string{
-		topicsetting.ValueSchemaValidation: "true", topicsetting.ValueSubjectStrategy: "TopicRecordNameStrategy",
-	})
-	s.wantAdvice(safety.ChangeOrOmitSettings)
-	s.wantFix(s.runCheck(CheckConfig{}).Problems, "--no-settings")
-}
-
 func (s *scene) takeGroupName() {
 	_, err := s.here.Queues().Create(s.t.Context(), "billing", []string{"orders"}, nil)
 	testkit.Must(s.t, err)
@@ -546,38 +515,6 @@ func (s *scene) useUnknownCodec() {
 	s.rewriteResponses("snappy", "brotli")
 	s.old.configureOrders(map[string]string{"compression.type": "snappy"})
 	s.wantAdvice(safety.ChangeSource)
-}
-
-// rewriteResponses replaces a text by one of the same length in all that the source sends.
-func (s *scene) rewriteResponses(from, to string) {
-	var count atomic.Int64
-	s.old.dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := testkit.NetworkOf(s.t).Dial(ctx, addr)
-		if err != nil {
-			return nil, err
-		}
-		return &rewritingConn{conn, []byte(from), []byte(to), &count}, nil
-	}
-
-	s.run(copier.Config{})
-	s.t.Cleanup(func() {
-		if count.Load() == 0 {
-			s.t.Errorf("no response contained %q", from)
-		}
-	})
-}
-
-type rewritingConn struct {
-	net.Conn
-	from, to []byte
-	count    *atomic.Int64
-}
-
-func (c *rewritingConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.count.Add(int64(bytes.Count(p[:n], c.from)))
-	copy(p, bytes.ReplaceAll(p[:n], c.from, c.to))
-	return n, err
 }
 
 func (s *scene) rewindAfterPromotion() {

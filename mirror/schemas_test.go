@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
@@ -25,4 +26,13 @@ func TestMirrorCopiesSchemaValidation(t *testing.T) {
 			s.t.Errorf("the copy has the rules %+v, want %+v", got, want)
 		}
 	})
+}
+
+func (s *scene) useCustomStrategy() {
+	s.rewriteResponses("TopicRecordNameStrategy", "com.example.OwnStrategy")
+	s.old.configureOrders(map[string]string{
+		topicsetting.ValueSchemaValidation: "true", topicsetting.ValueSubjectStrategy: "TopicRecordNameStrategy",
+	})
+	s.wantAdvice(safety.ChangeOrOmitSettings)
+	s.wantFix(s.runCheck(CheckConfig{}).Problems, "--no-settings")
 }

@@ -49,7 +49,7 @@ func TestAssessObservation(t *testing.T) {
 		{func(o *Observation) { o.Partitions[0].Start-- }, Adjustable, "has deleted"},
 		{func(o *Observation) { o.UnsupportedSettings = []string{"a=b"} }, Blocker, "--no-settings"},
 		{func(o *Observation) { o.Queues = []Queue{{Error: "x"}} }, Pending, "--no-queues"},
-		{func(o *Observation) { o.Queues = []Queue{{Error: "x", NeedsOperator: true}} }, Blocker, "--no-queues"},
+		{func(o *Observation) { o.Queues = []Queue{{Error: "x", NeedsOperator: true}} }, Failure, "--no-queues"},
 		{func(o *Observation) { o.Queues = []Queue{{HasOwnPosition: true}} }, Pending, "its own position"},
 		{func(o *Observation) { o.Queues = []Queue{{IsOutdated: true}} }, Adjustable, "not copied yet"},
 		{func(o *Observation) { o.Queues = []Queue{{HasSourceMembers: true}} }, Note, "workers at the source"},

@@ -54,7 +54,7 @@ var dependencyRules = []dependencyRule{
 			"test/kafka test/kafka/apps/harness test/chaos " +
 			"test/testkit/churn test/testkit/probe test/bench/... test/registry/clients " +
 			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
-			"examples/...",
+			"internal/kafkatag examples/...",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...",
