@@ -255,6 +255,8 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.restoreUsersAndACLs(ctx, plan); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
+
+	r.noteExpiredRecords(restored)
 	return restored, cancellationCause(ctx, r.finishRestore(ctx, plan, restored))
 }
 

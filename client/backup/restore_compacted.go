@@ -35,11 +35,16 @@ func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 // policy disabled the limits, but NoSettings drops the policy. The limits would then delete the
 // latest values of keys, so the topic is restored without limits.
 func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
-	policy := strings.Split(t.Settings[topicsetting.CleanupPolicy], ",")
-	if r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
+	if r.options.NoSettings && t.isOnlyCompacted() {
 		return client.Retention{}
 	}
 	return client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes}
+}
+
+// isOnlyCompacted reports whether the topic's cleanup policy disables its retention limits.
+func (t *Topic) isOnlyCompacted() bool {
+	policy := strings.Split(t.Settings[topicsetting.CleanupPolicy], ",")
+	return slices.Contains(policy, "compact") && !slices.Contains(policy, "delete")
 }
 
 // turnOnCompaction turns on compaction for the topics that were compacted when they were backed up.

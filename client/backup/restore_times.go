@@ -105,6 +105,36 @@ func (r *restoreRun) finishRestore(ctx context.Context, p *restorePlan, restored
 	})
 }
 
+// noteExpiredRecords names the topics whose oldest records are kept only by the pause of retention.
+func (r *restoreRun) noteExpiredRecords(restored []Restored) {
+	var names []string
+	for i := range restored {
+		topic := &restored[i]
+		if topic.Records > 0 && r.keepsTimesOf(topic) && r.hasExpiredRecords(topic.Topic) {
+			names = append(names, topic.As)
+		}
+	}
+
+	if len(names) > 0 {
+		r.options.Note("these topics have records that are older than their retention, which deletes them within 24 " +
+			"hours unless you raise it with mrctl topic alter --retention: " + formatTruncatedList(names))
+	}
+}
+
+func (r *restoreRun) hasExpiredRecords(t *Topic) bool {
+	if t.RetentionMillis == 0 || t.isOnlyCompacted() {
+		return false
+	}
+
+	for i := range t.Partitions {
+		oldest, ok := client.StoredAt(r.times.summaries[&t.Partitions[i]].firstTimedEpoch)
+		if ok && time.Since(oldest).Milliseconds() > t.RetentionMillis {
+			return true
+		}
+	}
+	return false
+}
+
 func (r *restoreRun) setRestoreState(ctx context.Context, topic *Restored, state multiraftv1.RestoreState) error {
 	ctx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()

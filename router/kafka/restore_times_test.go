@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,8 +87,13 @@ func TestRestoreKeepsTimesAndEnd(t *testing.T) {
 		testkit.AdvanceClock(t, 2*timedRetention)
 
 		to := startTimedCluster(t, 3)
-		_, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
+		var notes string
+		_, err := backup.Restore(to.ctx, to.goClient,
+			backup.RestoreOptions{Dir: dir, Replicas: 3, Note: func(n string) { notes += n }})
 		must(t, err)
+		if !strings.Contains(notes, "--retention: timed") {
+			t.Errorf("Restore() notes %q, want the topic with expired records", notes)
+		}
 
 		testkit.AdvanceClock(t, timedRetention/2)
 		for want, at := range times {
