@@ -25,7 +25,7 @@ var storedAs = map[Kind]string{
 		metadata: topicKeySpace
 		Topic: name first_offsets was_compacted`,
 	EndOffsets:  `partitionState: highWatermark`,
-	RecordTimes: `partitionState: logAppendTimeMillis`,
+	RecordTimes: `partitionState: logAppendTimeMillis copiedTimeMillis`,
 	TopicSettings: `Topic: partitions replicas config
 		TopicConfig: retention_ms retention_bytes settings compacting retention_defaults was_tiered`,
 	Protection: `metadata: accessKeySpace aclKeySpace
