@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/usertext"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 // RestoreOptions configures [Restore].
@@ -39,7 +40,7 @@ type RestoreOptions struct {
 	// Replicas overrides the replication factor. By default each topic keeps its original one.
 	Replicas uint32
 	// NoSettings restores the topics without their Kafka topic configs. Use it if the cluster
-	// rejects those configs.
+	// rejects those configs. The schema registry's topic keeps its configs.
 	NoSettings bool
 	// NoCompaction restores compacted topics with compaction turned off. NoSettings implies it.
 	NoCompaction bool
@@ -392,13 +393,18 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	return id, nil
 }
 
+// omitsSettings exempts the registry's topic, because the registry is read-only without its cleanup.policy.
+func (r *restoreRun) omitsSettings(t *Topic) bool {
+	return r.options.NoSettings && r.restoredTopicName(t) != registry.Topic
+}
+
 // topicConfigs returns the topic configs with which to restore t.
 //
 // If the restore changes the replication factor, min.insync.replicas may exceed a majority of the
 // new replicas. The cluster could reject such a value, so topicConfigs omits it. Appends still wait
 // for a majority of the replicas.
 func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
-	if r.options.NoSettings {
+	if r.omitsSettings(t) {
 		return nil
 	}
 

@@ -25,7 +25,7 @@ func capCommittedOffsets(positions []Position, end int64) []Position {
 // willEnableCompaction reports whether the restore will turn on compaction for t after appending
 // its records.
 func (r *restoreRun) willEnableCompaction(t *Topic) bool {
-	return t.Compacting && !r.options.NoSettings && !r.options.NoCompaction
+	return t.Compacting && !r.omitsSettings(t) && !r.options.NoCompaction
 }
 
 // retentionToRestore returns the retention limits with which to restore t. They are normally the
@@ -35,7 +35,7 @@ func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 // policy disabled the limits, but NoSettings drops the policy. The limits would then delete the
 // latest values of keys, so the topic is restored without limits.
 func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
-	if r.options.NoSettings && t.isOnlyCompacted() {
+	if r.omitsSettings(t) && t.isOnlyCompacted() {
 		return client.Retention{}
 	}
 	return client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes}
