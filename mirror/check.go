@@ -74,7 +74,7 @@ func Check(ctx context.Context, pair *clusters.Pair, cfg CheckConfig) (*CheckRes
 	}
 
 	c.checkCluster(ctx, topics)
-	c.checkPlan(ctx, cfg.Topics)
+	c.checkPlan(ctx, cfg.Topics, cfg.Groups)
 	c.checkACLs(ctx)
 	return &c.result, ctx.Err()
 }
@@ -228,9 +228,10 @@ func (c *checker) checkQueues(queues []source.Queue, topics clusters.Filter) {
 }
 
 // checkPlan reports why the copier would refuse to start.
-func (c *checker) checkPlan(ctx context.Context, topics clusters.Filter) {
-	plan, err := c.PlanCopy(ctx, c.meta, c.mirrors,
-		clusters.PlanConfig{Omissions: c.omissions, Topics: topics.TopicsToCopy(c.meta, c.mirrors, false)})
+func (c *checker) checkPlan(ctx context.Context, topics, groups clusters.Filter) {
+	plan, err := c.PlanCopy(ctx, c.meta, c.mirrors, clusters.PlanConfig{
+		Omissions: c.omissions, Topics: topics.TopicsToCopy(c.meta, c.mirrors, false), Groups: groups,
+	})
 	if err != nil {
 		c.result.addError("ACLs and schemas", err)
 	}

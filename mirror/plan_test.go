@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -236,5 +237,40 @@ func TestSchemasMustBeVisible(t *testing.T) {
 	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
 		s.old.addACLs(client.Deny(copierUser, "all", "topic:"+source.SchemasTopic))
 		s.wantRunRefused(s.asCopierUser(), copier.Config{}, "--no-schemas", "may not describe")
+	})
+}
+
+func TestProtectionKeepsRequiredLogin(t *testing.T) {
+	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
+		s.old.addACLs(client.Allow("*", "read", "topic:*"))
+		testkit.Must(s.t, s.old.SetAuthenticationRequired(s.t.Context(), true))
+		s.wantRunRefused(s.asCopierUser(), copier.Config{}, "--no-protection", "clients without credentials")
+	})
+}
+
+func TestProtectionDeniesGroupMembers(t *testing.T) {
+	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
+		deny := client.Deny("", "read", "topic:orders")
+		deny.Principal = "Group:guests"
+		s.old.addACLs(deny)
+		testkit.Must(s.t, s.old.CreateUserOf(s.t.Context(),
+			&multiraftv1.CreateUserRequest{Name: "eve", Groups: []string{"guests"}}))
+
+		s.runAsCopierUser(copier.Config{})
+		s.here.AwaitCopyOf(s.old, "orders")
+		want := []string{"Group:guests read orders", "User:eve read orders"}
+		if got := slices.Sorted(slices.Values(s.here.denies())); !slices.Equal(got, want) {
+			s.t.Errorf("denies = %q, want %q", got, want)
+		}
+	})
+}
+
+func TestRunRefusesTakenQueueName(t *testing.T) {
+	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
+		s.old.createQueueAtStart("jobs", "orders")
+		s.here.createTopic("logins", 1)
+		offset := &multiraftv1.OffsetToCommit{TopicId: s.here.describe("logins").GetTopicId()}
+		testkit.Must(s.t, s.here.CommitOffsets(s.t.Context(), "jobs", offset))
+		s.wantRunRefused(s.asCopierUser(), copier.Config{}, "--no-queues", "jobs")
 	})
 }

@@ -2,6 +2,7 @@ package kafkatag
 
 import (
 	"encoding/binary"
+	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -24,6 +25,12 @@ const (
 	// ConsumersOnly marks a topic in a DescribeShareGroupOffsets response whose records only Kafka
 	// consumers receive.
 	ConsumersOnly Tag = 10_004
+	// AuthenticationRequired comes with Authorization in a response, and marks a cluster that rejects
+	// clients without credentials.
+	AuthenticationRequired Tag = 10_005
+	// GroupMembers comes with Authorization in a response. It maps the principal of each group of users to
+	// the names of its stored members.
+	GroupMembers Tag = 10_006
 )
 
 // Mark adds t without a value.
@@ -47,6 +54,20 @@ func (t Tag) Int(tags *kmsg.Tags) (n int64, ok bool) {
 		return 0, false
 	}
 	return int64(binary.BigEndian.Uint64(value)), true
+}
+
+// SetLists adds t with lists of names.
+func (t Tag) SetLists(tags *kmsg.Tags, lists map[string][]string) {
+	value, _ := json.Marshal(lists) // cannot fail for strings
+	tags.Set(uint32(t), value)
+}
+
+// Lists returns the value that SetLists has added, or nil if tags lacks t.
+func (t Tag) Lists(tags *kmsg.Tags) (lists map[string][]string, err error) {
+	if value, ok := t.find(tags); ok {
+		err = json.Unmarshal(value, &lists)
+	}
+	return lists, err
 }
 
 func (t Tag) find(tags *kmsg.Tags) (value []byte, ok bool) {

@@ -35,6 +35,9 @@ type PlanConfig struct {
 	Topics []string // the topics whose records are still to be copied
 	// Existing is true if topics that exist here may start to follow the source.
 	Existing bool
+	// Groups selects the queues. They are checked only if no topic follows a source yet, because a queue that
+	// cannot be copied must not stop a running mirror.
+	Groups Filter
 }
 
 // Plan holds what must be in this cluster before the records of some topics.
@@ -45,12 +48,21 @@ type Plan struct {
 	Obstacles []error
 }
 
-// PlanCopy checks that the topics can be copied with their protection and their schemas. It changes
-// neither cluster. An error means that the check could not be finished.
+// PlanCopy checks that the topics can be copied with their protection, schemas and queues. It
+// changes neither cluster. An error means that the check could not be finished.
 func (c *Pair) PlanCopy(
 	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse, cfg PlanConfig,
 ) (plan Plan, err error) {
-	if len(cfg.Topics) == 0 || cfg.NoProtection && cfg.NoSchemas {
+	if len(cfg.Topics) == 0 {
+		return plan, nil
+	}
+
+	if !cfg.NoQueues && len(Following(mirrors.GetTopics())) == 0 {
+		if obstacle := c.checkQueueNames(ctx, cfg.Topics, cfg.Groups); obstacle != nil {
+			plan.Obstacles = append(plan.Obstacles, obstacle)
+		}
+	}
+	if cfg.NoProtection && cfg.NoSchemas {
 		return plan, nil
 	}
 

@@ -11,7 +11,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/mirror/source"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func protectionObstacle(remedy, format string, args ...any) error {
@@ -35,7 +37,7 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 			"the source may deny users access to its topics, but its ACLs cannot be read: %v", p.Refusal)
 	}
 
-	atSource, err := topicACLs(p.ACLs, topics)
+	atSource, err := topicACLs(p.ACLs, topics, membersMissingHere(p.GroupMembers, access.GetUsers()))
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +54,7 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 
 	planned := acl.New(append(here.List(), missing...))
 	for _, name := range topics {
-		if allowsAnonymousRead(planned, name) && !allowsAnonymousRead(atSource, name) {
+		if allowsAnonymousRead(planned, name) && (!p.AdmitsAnonymous || !allowsAnonymousRead(atSource, name)) {
 			return nil, protectionObstacle("remove that ACL, or run mrctl cluster authentication required",
 				"an ACL of this cluster lets clients without credentials read topic %s, and the source does not", name)
 		}
@@ -60,8 +62,47 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 	return missing, nil
 }
 
+// membersMissingHere returns, by Group: principal, the source's members that are no members here.
+func membersMissingHere(atSource map[string][]string, here []*multiraftv1.UserSummary) map[string][]string {
+	isMember := map[[2]string]bool{}
+	for _, user := range here {
+		for _, group := range user.GetGroups() {
+			isMember[[2]string{"Group:" + group, user.GetName()}] = true
+		}
+	}
+
+	missing := map[string][]string{}
+	for group, users := range atSource {
+		missing[group] = slices.DeleteFunc(slices.Clone(users), func(user string) bool {
+			return isMember[[2]string{group, user}]
+		})
+	}
+	return missing
+}
+
+// withMemberDenies repeats the DENY of a group for each of the given members. Copying the membership
+// instead would also grant them the group's permissions.
+func withMemberDenies(
+	entries []kmsg.DescribeACLsResponseResourceACL, members map[string][]string,
+) []kmsg.DescribeACLsResponseResourceACL {
+	all := slices.Clone(entries)
+	for _, entry := range entries {
+		if entry.PermissionType == kmsg.ACLPermissionTypeAllow {
+			continue
+		}
+
+		for _, user := range members[entry.Principal] {
+			entry.Principal = metadata.PrincipalOf(user)
+			all = append(all, entry)
+		}
+	}
+	return all
+}
+
 // topicACLs converts the ACLs that cover any of the topics. It omits an ALLOW that it cannot convert.
-func topicACLs(resources []kmsg.DescribeACLsResponseResource, topics []string) (*acl.Rules, error) {
+func topicACLs(
+	resources []kmsg.DescribeACLsResponseResource, topics []string, missingMembers map[string][]string,
+) (*acl.Rules, error) {
 	topics = slices.Sorted(slices.Values(topics))
 
 	rules := map[acl.Rule]bool{} // several spellings can normalize to one ACL
@@ -70,7 +111,7 @@ func topicACLs(resources []kmsg.DescribeACLsResponseResource, topics []string) (
 			continue
 		}
 
-		for _, entry := range resource.ACLs {
+		for _, entry := range withMemberDenies(resource.ACLs, missingMembers) {
 			rule, err := ConvertACL(resource, entry)
 			if err == nil {
 				rules[rule] = true

@@ -102,8 +102,7 @@ func newQueuePair(q source.Queue, local *multiraftv1.Queue, topics map[string]*m
 	}
 
 	copied := copiedTopics(local, topics)
-	isForeign := func(t *multiraftv1.QueueTopic) bool { return !q.Topics[t.GetName()] && !t.GetConsumersOnly() }
-	if len(copied) == 0 && slices.ContainsFunc(local.GetTopics(), isForeign) {
+	if len(copied) == 0 && readsOtherTopics(local, q) {
 		p.Failure = errQueueExists // its workers would get the jobs of another application
 		return p
 	}
@@ -111,6 +110,12 @@ func newQueuePair(q source.Queue, local *multiraftv1.Queue, topics map[string]*m
 	p.dropped = slices.DeleteFunc(copied, func(name string) bool { return q.Topics[name] })
 	p.Failure, p.isUsable = q.PartialErr, true
 	return p
+}
+
+func readsOtherTopics(local *multiraftv1.Queue, atSource source.Queue) bool {
+	return slices.ContainsFunc(local.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
+		return !atSource.Topics[t.GetName()] && !t.GetConsumersOnly()
+	})
 }
 
 func (c *Pair) describeLocalQueue(ctx context.Context, p *QueuePair) error {

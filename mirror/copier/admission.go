@@ -29,8 +29,9 @@ func (a *admission) admit(ctx context.Context, meta *source.Metadata, mirrors *m
 	}
 
 	a.admitted, a.checkedAt = map[string]bool{}, time.Now()
-	plan, err := a.PlanCopy(ctx, meta, mirrors,
-		clusters.PlanConfig{Omissions: a.cfg.Omissions, Topics: topics, Existing: a.cfg.Existing})
+	plan, err := a.PlanCopy(ctx, meta, mirrors, clusters.PlanConfig{
+		Omissions: a.cfg.Omissions, Topics: topics, Existing: a.cfg.Existing, Groups: a.cfg.Groups,
+	})
 	if err := errors.Join(append(plan.Obstacles, err)...); err != nil {
 		return err
 	}

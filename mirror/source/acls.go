@@ -16,7 +16,11 @@ import (
 type Protection struct {
 	// IsEnforced is false only if the source is known to be open to all its clients.
 	IsEnforced bool
-	ACLs       []kmsg.DescribeACLsResponseResource
+	// AdmitsAnonymous is true only if the source is known to accept clients without credentials.
+	AdmitsAnonymous bool
+	ACLs            []kmsg.DescribeACLsResponseResource
+	// GroupMembers holds the stored members of each Group: principal. Only multiraftd reports them.
+	GroupMembers map[string][]string
 	// Refusal is why the source does not list its ACLs, or nil.
 	Refusal error
 }
@@ -40,12 +44,17 @@ func protectionOf(resp *kmsg.DescribeACLsResponse, err error, isMultiraftd, isAn
 		return Protection{}, err
 	}
 
-	p := Protection{IsEnforced: true, ACLs: resp.Resources}
+	p := Protection{IsEnforced: true, AdmitsAnonymous: isAnonymous, ACLs: resp.Resources}
 	if isOn, ok := kafkatag.Authorization.Int(&resp.UnknownTags); ok {
 		p.IsEnforced = isOn != 0
+		p.AdmitsAnonymous = !kafkatag.AuthenticationRequired.IsIn(&resp.UnknownTags)
 	} else if isMultiraftd {
 		// Without the tag, only an anonymous request that succeeds without any ACL proves an open cluster.
 		p.IsEnforced = !isAnonymous || len(resp.Resources) > 0
+	}
+
+	if p.GroupMembers, err = kafkatag.GroupMembers.Lists(&resp.UnknownTags); err != nil {
+		return Protection{}, fmt.Errorf("decode the source's groups of users: %w", err)
 	}
 	return p, nil
 }

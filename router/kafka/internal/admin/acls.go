@@ -45,18 +45,40 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 		all, err = h.broker.Rules(ctx)
 	}
 
-	// Kafka without an authorizer returns SECURITY_DISABLED, but this cluster lists its ACLs even then.
 	if err == nil && kafkatag.Authorization.IsIn(&req.UnknownTags) {
-		var isOn int64
-		if h.authorizer.Access.On() {
-			isOn = 1
-		}
-		kafkatag.Authorization.SetInt(&resp.UnknownTags, isOn)
+		err = h.addMirrorTags(ctx, &resp.UnknownTags)
 	}
 
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	resp.Resources = groupACLsByResourcePattern(withKafkaTypes(f.selectMatching(all)))
 	return resp
+}
+
+// addMirrorTags adds what decides access besides the ACLs. Kafka without an authorizer returns
+// SECURITY_DISABLED, but this cluster lists its ACLs even then.
+func (h *SecurityHandler) addMirrorTags(ctx context.Context, tags *kmsg.Tags) error {
+	list, err := h.broker.Users(ctx)
+	if err != nil {
+		return err
+	}
+
+	var isOn int64
+	if h.authorizer.Access.On() {
+		isOn = 1
+	}
+	kafkatag.Authorization.SetInt(tags, isOn)
+	if list.GetAuthenticationRequired() {
+		kafkatag.AuthenticationRequired.Mark(tags)
+	}
+
+	members := map[string][]string{}
+	for _, user := range list.GetUsers() {
+		for _, group := range user.GetGroups() {
+			members["Group:"+group] = append(members["Group:"+group], user.GetName())
+		}
+	}
+	kafkatag.GroupMembers.SetLists(tags, members)
+	return nil
 }
 
 // withKafkaTypes omits the ACLs on subjects from a response, because Kafka clients fail on an unknown
