@@ -25,7 +25,7 @@ func writeOverlay(t *testing.T, dir string) (root, overlay string, bugs []Bug) {
 }
 
 func TestMutationsMatchSource(t *testing.T) {
-	for _, dir := range []string{"broker", "guarantees", "unit"} {
+	for _, dir := range []string{"broker", "copies", "guarantees", "unit"} {
 		if _, _, bugs := writeOverlay(t, dir); len(bugs) == 0 {
 			t.Errorf("the directory %s has no mutations", dir)
 		}

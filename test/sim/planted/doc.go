@@ -14,7 +14,8 @@
 // The simulator does not run the broker. The mutations in the directory broker must instead make one
 // of the broker's quick tests fail. Those in the directory unit need states that the simulator rarely or
 // never reaches, and must make a unit test fail. Each one in the directory guarantees breaks a statement
-// of docs/guarantees.md, and must make the test of that statement fail.
+// of docs/guarantees.md, and must make the test of that statement fail. Each one in the directory copies
+// stops a route from copying one kind of state, and the property test in test/e2e/copies must name that kind.
 //
 // WriteBuildOverlay applies all mutations to copies of the files, each behind its own switch, for
 // go build -overlay. The product's source has no such switches. In a binary built without the
