@@ -159,7 +159,7 @@ func testInterruptedBackups(t *testing.T, endpoint string, stoppedRuns int) {
 		s.produce(runs%40 == 3)
 		run := &proxiedRun{stopAt: 1 + s.random.IntN(30), isKill: s.random.IntN(2) == 0}
 		if s.random.IntN(2) == 0 {
-			run.stopAt, run.stopsAtManifest = 0, s.random.IntN(3) > 0
+			run.stopAt, run.stopAtManifest = 0, s.random.IntN(3)
 		}
 
 		err := s.backUp(run)

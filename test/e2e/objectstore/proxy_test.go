@@ -55,14 +55,14 @@ func (r *heldRequest) isManifestWrite() bool {
 type proxiedRun struct {
 	*faultProxy
 	stop context.CancelFunc
-	// The run is stopped at request number stopAt, or else at its manifest if stopsAtManifest is set.
-	stopAt          int
-	stopsAtManifest bool
+	// The run is stopped at its request or its write of the manifest with this number, unless that is 0.
+	// On Ceph, only the second write can succeed.
+	stopAt, stopAtManifest int
 	// A killed run gets no further requests through, so it cannot clean up.
 	isKill bool
 
-	requests  int
-	isStopped bool
+	requests, manifestWrites int
+	isStopped                bool
 }
 
 func (r *proxiedRun) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -70,35 +70,9 @@ func (r *proxiedRun) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if err != nil {
 		return // the client has left
 	}
-	held := &heldRequest{req.Clone(context.Background()), body}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if r.isStopped && r.isKill {
-		writeS3Error(w, http.StatusForbidden, "AccessDenied")
-		return
-	}
-	if r.random.IntN(6) == 0 {
-		r.applyLateWrite()
-	}
-
-	f := r.chooseFault(held)
-	r.counts[f]++
-	switch f {
-	case throttling:
-		status := []int{http.StatusServiceUnavailable, http.StatusInternalServerError, http.StatusTooManyRequests}
-		writeS3Error(w, status[r.random.IntN(len(status))], "Busy")
-		return
-	case lateWrite, lateManifest:
-		r.late = append(r.late, held)
-		panic(http.ErrAbortHandler)
-	case lostRequest:
-		panic(http.ErrAbortHandler)
-	}
-
-	resp, content := r.forward(held)
-	if f == lostResponse {
+	f, resp, content := r.handle(&heldRequest{req.Clone(context.Background()), body})
+	if resp == nil {
 		panic(http.ErrAbortHandler)
 	}
 	if f == cutResponse {
@@ -106,22 +80,56 @@ func (r *proxiedRun) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		defer panic(http.ErrAbortHandler)
 	}
 
+	// r.mu must not be held here. A merge uploads while it is still downloading a large file.
 	maps.Copy(w.Header(), resp.Header)
 	w.WriteHeader(resp.StatusCode)
 	_, _ = w.Write(content)                   // the client may have left
 	_ = http.NewResponseController(w).Flush() // likewise
 }
 
+// handle returns the response for the client, or nil if the connection is to break.
+func (r *proxiedRun) handle(req *heldRequest) (fault, *http.Response, []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.isStopped && r.isKill {
+		return noFault, &http.Response{StatusCode: http.StatusForbidden}, nil
+	}
+	if r.random.IntN(6) == 0 {
+		r.applyLateWrite()
+	}
+
+	f := r.chooseFault(req)
+	r.counts[f]++
+	switch f {
+	case throttling:
+		status := []int{http.StatusServiceUnavailable, http.StatusInternalServerError, http.StatusTooManyRequests}
+		return f, &http.Response{StatusCode: status[r.random.IntN(len(status))]}, nil
+	case lateWrite, lateManifest:
+		r.late = append(r.late, req)
+		return f, nil, nil
+	case lostRequest:
+		return f, nil, nil
+	}
+
+	resp, content := r.forward(req)
+	if f == lostResponse {
+		return f, nil, nil
+	}
+	return f, resp, content
+}
+
 func (r *proxiedRun) chooseFault(req *heldRequest) fault {
 	late := lostRequest
 	if req.isManifestWrite() {
 		late = lateManifest
+		r.manifestWrites++
 	} else if req.Method == http.MethodPut {
 		late = lateWrite
 	}
 
 	r.requests++
-	if !r.isStopped && (r.requests == r.stopAt || r.stopsAtManifest && req.isManifestWrite()) {
+	if !r.isStopped && (r.requests == r.stopAt || req.isManifestWrite() && r.manifestWrites == r.stopAtManifest) {
 		r.isStopped = true
 		r.stop()
 		return []fault{late, late, lostResponse}[r.random.IntN(3)]

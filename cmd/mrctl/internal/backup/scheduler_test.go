@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -177,6 +178,28 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 		stderr := n.stderr.String()
 		if strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
 			t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)
+		}
+	})
+}
+
+// Early retries would push the intact restore points out of the backup.
+func TestSchedulerKeepsIntervalAfterLostFile(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+		c.CreateTopic("a", 1)
+		appendRecords(t, c, "a", 10)
+		n := newTestScheduler(t, c, dir, 1)
+		testkit.Must(t, n.run(n.cmd.Context()))
+
+		c.DeleteRecords("a", 0, 10)
+		testkit.Must(t, os.RemoveAll(filepath.Join(dir, "topic-1")))
+		n = newTestScheduler(t, c, dir, 5)
+		testkit.Must(t, n.run(n.cmd.Context()))
+
+		failures := strings.Count(n.stderr.String(), "backup failed: ")
+		if fmt.Sprint(n.waitDurations) != "[1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || failures != 3 {
+			t.Errorf("the scheduler waited %v, want 1h each time, and 3 failures until --keep drops the damaged "+
+				"restore point:\n%s", n.waitDurations, &n.stderr)
 		}
 	})
 }
