@@ -121,7 +121,7 @@ func (m *merger) mergeSubject(name string) error {
 	// The newest version comes first, so that an interrupted merge has no outdated latest version.
 	var added []*Version
 	for v := range m.source.scanSubject(listOf(true), from) {
-		if !m.isSelected[v] {
+		if !m.isSelected[v] || m.isRenamed[name] && name == from && !m.isReferenced[v] {
 			continue
 		}
 
@@ -150,7 +150,7 @@ func (m *merger) mergeSubject(name string) error {
 func (m *merger) place(v *Version, subject *mergedSubject) (*Version, error) {
 	placed := *v
 	placed.Subject = subject.name
-	placed.IsDeleted = v.IsDeleted || subject.hasOwnHistory && subject.hasLiveVersion
+	placed.IsDeleted = v.IsDeleted || subject.hasLiveVersion && (subject.hasOwnHistory || m.wasWithdrawn(v, subject))
 	mustBeLive := !v.IsDeleted && !subject.hasLiveVersion
 
 	current := m.target.get(subject.name, v.Number)
@@ -171,6 +171,12 @@ func (m *merger) place(v *Version, subject *mergedSubject) (*Version, error) {
 
 	placed.Number += subject.renumberingBase
 	return &placed, nil
+}
+
+// wasWithdrawn reports whether v would become the latest version of a subject that may have had it before. An
+// operator has then deleted it permanently.
+func (m *merger) wasWithdrawn(v *Version, subject *mergedSubject) bool {
+	return v.Number > m.target.latest(subject.name, false).Number && m.target.HasPassed(v.ID)
 }
 
 // copyConfig also gives the subject the global settings of the source that differ in the target.
@@ -209,7 +215,8 @@ func (s *State) CheckUnknownIDs(ids []int) error {
 	for _, id := range ids {
 		if v := first(s.WithID(id)); v != nil {
 			return Errorf(NotPermitted, "records start with schema ID %d, whose schema the source does not have, "+
-				"and this cluster would decode them with a schema of subject %.200q", id, v.Subject)
+				"and this cluster would decode them with a schema of subject %.200q (plain binary data, such as "+
+				"numbers, can look like an ID, and needs no schema)", id, v.Subject)
 		}
 	}
 	return nil

@@ -71,7 +71,7 @@ func TestMergeSelectsNeededSchemas(t *testing.T) {
 	sel := Selection{Topics: map[string]string{"orders": "copy"}, IDs: []int{4, 6}, GUIDs: []string{guid}}
 	target.merge(source.State, sel)
 	wantVersions(t, target.State, "common.proto/1=1 copy-shop.Order/1=4 copy-value/1=3 gone-value/1=6~ "+
-		"orders-shop.Order/1=4 orders-value/1=3 shop.Item/1=7 shop.Item/2=8")
+		"shop.Item/1=7 shop.Item/2=8")
 
 	if n := target.merge(source.State, sel); n != 0 {
 		t.Errorf("a repeated merge made %d appends, want 0", n)
@@ -138,6 +138,22 @@ func TestMergeIntoExistingSubject(t *testing.T) {
 	if v, err := diverged.Version("orders-value", Latest, false); err != nil || v.ID != 2 {
 		t.Errorf("the latest version of a deleted subject after a merge = %+v, %v, want ID 2", v, err)
 	}
+}
+
+func TestMergeKeepsDeletions(t *testing.T) {
+	f := newFixture(t)
+	f.register("orders-value", "a")
+	f.register("orders-value", "ab")
+	backedUp := f.State
+	f.commit(f.DeleteVersion("orders-value", 2, false))
+	f.commit(f.DeleteVersion("orders-value", 2, true))
+
+	f.merge(backedUp, ordersOnly)
+	wantVersions(t, f.State, "orders-value/1=1 orders-value/2=2~")
+
+	f.commit(f.DeleteSubject("orders-value", false))
+	f.merge(backedUp, Selection{Topics: map[string]string{"orders": "copy"}})
+	wantVersions(t, f.State, "copy-value/1=1 copy-value/2=2 orders-value/1=1~ orders-value/2=2~")
 }
 
 func TestMergeKeepsCompatibilityLevel(t *testing.T) {

@@ -45,12 +45,17 @@ type selectedVersions struct {
 	// sourceSubjects maps each subject of the target to the subject of the source that it copies.
 	sourceSubjects map[string]string
 	isWhole        map[string]bool // by subject of the source
-	isSelected     map[*Version]bool
-	isReferenced   map[*Version]bool
+	// isRenamed holds the subjects of the source that keep their old name only for references.
+	isRenamed    map[string]bool
+	isSelected   map[*Version]bool
+	isReferenced map[*Version]bool
 }
 
 func (s *State) resolveSelection(sel Selection) *selectedVersions {
-	r := &selectedVersions{s, map[string]string{}, map[string]bool{}, map[*Version]bool{}, map[*Version]bool{}}
+	r := &selectedVersions{
+		source: s, sourceSubjects: map[string]string{}, isWhole: map[string]bool{}, isRenamed: map[string]bool{},
+		isSelected: map[*Version]bool{}, isReferenced: map[*Version]bool{},
+	}
 	renamed := map[string]string{}
 	for v := range s.All(true) {
 		topic, _ := topicOfSubject(v.Subject)
@@ -60,6 +65,7 @@ func (s *State) resolveSelection(sel Selection) *selectedVersions {
 		}
 		if isCopied {
 			renamed[name+v.Subject[len(topic):]] = v.Subject
+			r.isRenamed[v.Subject] = name != topic && !sel.All
 		}
 	}
 
