@@ -488,7 +488,8 @@ func TestRestoreUntilRewindsByDefault(t *testing.T) {
 
 		for noRewind, want := range map[bool]int64{false: 0, true: 5} {
 			c := openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
-			_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until, NoRewind: noRewind})
+			options := backup.RestoreOptions{Dir: f.options.Dir, Until: until, NoRewind: noRewind}
+			_, err := backup.Restore(f.ctx, c, options)
 			must(f, err)
 
 			desc, err := c.DescribeConsumerGroup(f.ctx, "g")

@@ -125,7 +125,7 @@ func (a *Access) validate() error {
 }
 
 // readUsersAndACLs adds the cluster's users, ACLs and quotas to m, if it has any. With Options.NoUsers, it still
-// records that the cluster is protected, so that a restore can refuse an open one.
+// adds what protects the records.
 func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
@@ -138,13 +138,13 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		return fmt.Errorf("backup: %w", err)
 	}
 
-	var rules []*multiraftv1.AccessRule
+	rules, err := b.client.ListRules(callCtx, "")
+	if err != nil {
+		return fmt.Errorf("backup: %w", err)
+	}
 	if b.options.NoUsers {
-		users = &multiraftv1.ListUsersResponse{
-			Authorization: users.GetAuthorization(), AuthenticationRequired: users.GetAuthenticationRequired(),
-		}
-	} else if rules, err = b.client.ListRules(callCtx, ""); err != nil {
-		return fmt.Errorf("backup: %w; use --no-users to back up without users and ACLs", err)
+		m.Access = accessFromProto(users, rules).onlyProtection()
+		return nil
 	}
 
 	if !users.GetAuthorization() && users.Quota == nil &&
@@ -152,7 +152,7 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		return nil
 	}
 
-	warnIfResponseNearLimit(b, rules, "the ACLs", "delete unused ACLs, or use --no-users")
+	warnIfResponseNearLimit(b, rules, "the ACLs", "delete unused ACLs")
 	m.Access = accessFromProto(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
 		return len(u.GetMechanisms()) > len(u.GetKeys())

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// onlyProtection returns the deny ACLs of topics and the settings that enforce them, or nil if none are enforced.
+func (a *Access) onlyProtection() *Access { return (*Access)(nil).withLaterProtection(a) }
+
 // withLaterProtection returns the users and ACLs of a restore point, plus what protected the topics at the next
 // point. That may have applied at the restore time already. Both arguments may be nil.
 func (a *Access) withLaterProtection(later *Access) *Access {
@@ -12,7 +15,7 @@ func (a *Access) withLaterProtection(later *Access) *Access {
 		return a
 	}
 
-	combined := *cmp.Or(a, &Access{})
+	combined := *cmp.Or(a, &Access{Users: []User{}, Rules: []Rule{}})
 	combined.Authorization = true
 	combined.AuthenticationRequired = combined.AuthenticationRequired || later.AuthenticationRequired
 

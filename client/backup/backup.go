@@ -55,7 +55,7 @@ type Options struct {
 	// NoSchemas omits the schema registry's topic, _schemas, unless Topics names it. Otherwise every
 	// backup has that topic, if the cluster does.
 	NoSchemas bool
-	// NoUsers omits users, ACLs and quotas.
+	// NoUsers omits users, ACLs and quotas, except the deny ACLs that protect topics.
 	NoUsers bool
 	// StaleMetadata allows a backup while the metadata leader does not respond. It can then lack the
 	// newest topics, partitions and queues, including records that belong to its committed offsets.

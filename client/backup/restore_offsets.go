@@ -114,8 +114,9 @@ func (r *restoreRun) planCommittedOffsets(ctx context.Context, p *restorePlan) e
 	}
 
 	return errors.Join(
-		obstacleFor(copyplan.Consumers, inUse, "the offsets of these consumer groups cannot be set while they have members",
-			"stop their consumers"),
+		obstacleFor(copyplan.Consumers, inUse,
+			"the offsets of these consumer groups cannot be set while they have members",
+			"stop their consumers if they are to read the restored topics"),
 		obstacleFor(copyplan.Consumers, queues, "these consumer groups of the backup are queues in this cluster",
 			"delete those queues"))
 }

@@ -76,6 +76,18 @@ func TestRestoreUnderNewNameKeepsDenies(t *testing.T) {
 	})
 }
 
+func TestBackupWithoutUsersKeepsDenies(t *testing.T) {
+	withProtectedBackup(t, func(t *testing.T, b protectedBackup) {
+		dir := filepath.Join(t.TempDir(), "backup")
+		b.source.runAsRoot("backup", dir, "--no-users")
+
+		to := startAuthFixture(t)
+		b.createReaders(to)
+		to.runAsRoot("restore", dir, "--topic", "payroll")
+		b.wantProtected(t, to, "payroll")
+	})
+}
+
 func TestRestoreIntoUsedClusterKeepsDenies(t *testing.T) {
 	withProtectedBackup(t, func(t *testing.T, b protectedBackup) {
 		for _, policy := range []string{"none", "add"} {

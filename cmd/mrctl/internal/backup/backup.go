@@ -76,7 +76,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false,
 		"do not back up queues or the committed offsets of consumer groups")
 	f.BoolVar(&b.clientBackupOptions.NoSchemas, "no-schemas", false, "do not back up the schema registry")
-	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
+	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false,
+		"do not back up users, ACLs and quotas, except the deny ACLs of topics")
 	f.BoolVar(&b.clientBackupOptions.StaleMetadata, "stale-metadata", false,
 		"back up even if the metadata leader does not respond; the newest topics, partitions and queues can be missing")
 	b.s3.bind(cmd.PersistentFlags())
