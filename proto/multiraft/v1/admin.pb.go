@@ -887,7 +887,10 @@ type CreateTopicRequest struct {
 	Mirror *MirrorSource `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	// Set if a restore creates the topic, which then starts in RESTORE_STATE_RUNNING. Requires cluster
 	// version 12.
-	Restore       *TopicRestore `protobuf:"bytes,12,opt,name=restore,proto3" json:"restore,omitempty"`
+	Restore *TopicRestore `protobuf:"bytes,12,opt,name=restore,proto3" json:"restore,omitempty"`
+	// If true, the cluster only checks the request. Send it only at cluster version 12 or later, because
+	// a node of release 0.6.0 or earlier ignores this field and creates the topic.
+	ValidateOnly  bool `protobuf:"varint,13,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1004,6 +1007,13 @@ func (x *CreateTopicRequest) GetRestore() *TopicRestore {
 		return x.Restore
 	}
 	return nil
+}
+
+func (x *CreateTopicRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
 }
 
 // MirrorSource identifies the topic from which a mirrored topic is copied.
@@ -2955,7 +2965,9 @@ type CreateTopicResponse struct {
 	// True if every partition has a leader.
 	Ready bool `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
 	// First offset of each partition at creation. Empty if all partitions started at 0.
-	FirstOffsets  []int64 `protobuf:"varint,3,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
+	FirstOffsets []int64 `protobuf:"varint,3,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
+	// See DescribeResponse.batch_bytes_max. With validate_only, only this field is set.
+	BatchBytesMax uint32 `protobuf:"varint,4,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3009,6 +3021,13 @@ func (x *CreateTopicResponse) GetFirstOffsets() []int64 {
 		return x.FirstOffsets
 	}
 	return nil
+}
+
+func (x *CreateTopicResponse) GetBatchBytesMax() uint32 {
+	if x != nil {
+		return x.BatchBytesMax
+	}
+	return 0
 }
 
 // ListTopicsRequest selects the source of the list.
@@ -3082,7 +3101,13 @@ type TopicSummary struct {
 	// True if only the nodes write the topic, which is the case for __consumer_offsets.
 	Internal bool `protobuf:"varint,10,opt,name=internal,proto3" json:"internal,omitempty"`
 	// Whether a restore created the topic, and whether that restore has finished.
-	RestoreState  RestoreState `protobuf:"varint,11,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
+	RestoreState RestoreState `protobuf:"varint,11,opt,name=restore_state,json=restoreState,proto3,enum=multiraft.v1.RestoreState" json:"restore_state,omitempty"`
+	// Time at which a restore or a mirror began to copy records into the topic, in Unix milliseconds, or
+	// 0. The copied records can have earlier append times.
+	CopyStartMs int64 `protobuf:"varint,12,opt,name=copy_start_ms,json=copyStartMs,proto3" json:"copy_start_ms,omitempty"`
+	// Records with an append time up to this time, in Unix milliseconds, may be copies. It is 0 if
+	// copy_start_ms is, and the highest int64 while the topic follows a source.
+	CopiedUntilMs int64 `protobuf:"varint,13,opt,name=copied_until_ms,json=copiedUntilMs,proto3" json:"copied_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3192,6 +3217,20 @@ func (x *TopicSummary) GetRestoreState() RestoreState {
 		return x.RestoreState
 	}
 	return RestoreState_RESTORE_STATE_UNSPECIFIED
+}
+
+func (x *TopicSummary) GetCopyStartMs() int64 {
+	if x != nil {
+		return x.CopyStartMs
+	}
+	return 0
+}
+
+func (x *TopicSummary) GetCopiedUntilMs() int64 {
+	if x != nil {
+		return x.CopiedUntilMs
+	}
+	return 0
 }
 
 // ListTopicsResponse lists topics.
@@ -9112,7 +9151,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\"Z\n" +
 	"\x10GetTraceResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12-\n" +
-	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\x99\x04\n" +
+	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xbe\x04\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -9132,7 +9171,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\vassignments\x18\n" +
 	" \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignments\x122\n" +
 	"\x06mirror\x18\v \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06mirror\x124\n" +
-	"\arestore\x18\f \x01(\v2\x1a.multiraft.v1.TopicRestoreR\arestoreB\r\n" +
+	"\arestore\x18\f \x01(\v2\x1a.multiraft.v1.TopicRestoreR\arestore\x12#\n" +
+	"\rvalidate_only\x18\r \x01(\bR\fvalidateOnlyB\r\n" +
 	"\v_compacting\"\x85\x01\n" +
 	"\fMirrorSource\x12\x1d\n" +
 	"\n" +
@@ -9274,13 +9314,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"overflowed\x18\x01 \x01(\bR\n" +
 	"overflowed\"7\n" +
 	"\fTopicRestore\x12'\n" +
-	"\x0fschemas_unknown\x18\x01 \x01(\bR\x0eschemasUnknown\"k\n" +
+	"\x0fschemas_unknown\x18\x01 \x01(\bR\x0eschemasUnknown\"\x93\x01\n" +
 	"\x13CreateTopicResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12#\n" +
-	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\":\n" +
+	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\x12&\n" +
+	"\x0fbatch_bytes_max\x18\x04 \x01(\rR\rbatchBytesMax\":\n" +
 	"\x11ListTopicsRequest\x12%\n" +
-	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xac\x04\n" +
+	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xf8\x04\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -9298,7 +9339,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"was_tiered\x18\t \x01(\bR\twasTiered\x12\x1a\n" +
 	"\binternal\x18\n" +
 	" \x01(\bR\binternal\x12?\n" +
-	"\rrestore_state\x18\v \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreState\x1aD\n" +
+	"\rrestore_state\x18\v \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreState\x12\"\n" +
+	"\rcopy_start_ms\x18\f \x01(\x03R\vcopyStartMs\x12&\n" +
+	"\x0fcopied_until_ms\x18\r \x01(\x03R\rcopiedUntilMs\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +

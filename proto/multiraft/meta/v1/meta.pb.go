@@ -6126,8 +6126,10 @@ type TopicRestore struct {
 	Finished bool `protobuf:"varint,2,opt,name=finished,proto3" json:"finished,omitempty"`
 	// True if the records may use schema IDs that the restore did not add to the schema registry.
 	SchemasUnknown bool `protobuf:"varint,3,opt,name=schemas_unknown,json=schemasUnknown,proto3" json:"schemas_unknown,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Time at which the restore created the topic, in Unix milliseconds.
+	StartMs       int64 `protobuf:"varint,4,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicRestore) Reset() {
@@ -6179,6 +6181,13 @@ func (x *TopicRestore) GetSchemasUnknown() bool {
 		return x.SchemasUnknown
 	}
 	return false
+}
+
+func (x *TopicRestore) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
 }
 
 // Entry is the cut of one topic.
@@ -6732,11 +6741,12 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x126\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\breplicas\x12\x1b\n" +
-	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"l\n" +
+	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"\x87\x01\n" +
 	"\fTopicRestore\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bfinished\x18\x02 \x01(\bR\bfinished\x12'\n" +
-	"\x0fschemas_unknown\x18\x03 \x01(\bR\x0eschemasUnknown*L\n" +
+	"\x0fschemas_unknown\x18\x03 \x01(\bR\x0eschemasUnknown\x12\x19\n" +
+	"\bstart_ms\x18\x04 \x01(\x03R\astartMs*L\n" +
 	"\bDemotion\x12\x18\n" +
 	"\x14DEMOTION_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDEMOTION_MANUAL\x10\x01\x12\x11\n" +
