@@ -49,11 +49,12 @@ func (s *remoteSource) loadCommittedOffsets(ctx context.Context, topics []*Topic
 
 	file := s.prefix + remoteformat.ConsumersName
 	data, err := s.readFile(ctx, file)
-	if errors.Is(err, fs.ErrNotExist) {
+	// Release 0.6.0 writes a catalog without ACLs, and after a rollback leaves the offsets outdated.
+	if errors.Is(err, fs.ErrNotExist) || s.catalog.Access == nil {
 		s.offsetsObstacle = &copyplan.Obstacle{
 			Kind: copyplan.Consumers,
-			Problem: "the bucket has no committed offsets, so consumers may skip the restored records unless you " +
-				"set their offsets with mrctl consumer reset",
+			Problem: "the bucket has no current committed offsets, so consumers may skip the restored records " +
+				"unless you set their offsets with mrctl consumer reset",
 		}
 		return nil
 	}
