@@ -162,6 +162,10 @@ func TestProtectionStopsRunningCopier(t *testing.T) {
 		if topics != 1 || end != 1 {
 			s.t.Errorf("%d mirrored topics, and orders ends at %d, want 1 and 1", topics, end)
 		}
+		lag := time.Duration(s.status().GetTopics()[0].GetReport().GetLagMs()) * time.Millisecond
+		if lag < copier.RoundInterval {
+			s.t.Errorf("the reported lag is %v, want the time since the copier stopped", lag)
+		}
 
 		testkit.Must(s.t, s.here.SetAuthorization(s.t.Context(), true))
 		s.here.AwaitCopyOf(s.old, "late")

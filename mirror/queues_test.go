@@ -229,3 +229,19 @@ func (s *scene) createOwnQueue() {
 	s.here.createQueue("jobs")
 	s.wantRefusal(safety.CopyOrOmitQueue.For("jobs"))
 }
+
+func TestQueueKeepsApprovalOfDeadLetters(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.createTopic("unapproved", 1)
+		_, err := s.old.Queues().Create(s.t.Context(), "jobs", []string{"orders"}, map[string]string{
+			share.ConfigDeadLetterTopic: "dlq.jobs", "errors.deadletterqueue.copy.record.enable": "true",
+		})
+		testkit.Must(s.t, err)
+		s.old.alterQueue(&multiraftv1.AlterQueueRequest{Group: "jobs", AddTopics: []string{"unapproved"}})
+
+		s.here.awaitQueue("only the first topic is approved", func(q *multiraftv1.DescribeQueueResponse) bool {
+			topics := q.GetQueue().GetTopics()
+			return len(topics) == 2 && !topics[0].GetDeadLettersUnapproved() && topics[1].GetDeadLettersUnapproved()
+		})
+	})
+}

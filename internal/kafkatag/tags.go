@@ -31,6 +31,9 @@ const (
 	// GroupMembers comes with Authorization in a response. It maps the principal of each group of users to
 	// the names of its stored members.
 	GroupMembers Tag = 10_006
+	// DeadLettersApproved marks a topic in a DescribeShareGroupOffsets response whose records may go to the
+	// queue's dead-letter topic, whoever can read that.
+	DeadLettersApproved Tag = 10_007
 )
 
 // Mark adds t without a value.

@@ -42,6 +42,12 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 		return nil, err
 	}
 
+	if p.GroupMembers == nil {
+		if err := checkDeniedGroupsHaveMembers(atSource, access.GetUsers()); err != nil {
+			return nil, err
+		}
+	}
+
 	here, err := c.listLocalACLs(ctx)
 	if err != nil {
 		return nil, asProtectionObstacle(err)
@@ -60,6 +66,26 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 		}
 	}
 	return missing, nil
+}
+
+// checkDeniedGroupsHaveMembers rejects a DENY that would apply to no stored user here, for a source that does not
+// report the members of its groups.
+func checkDeniedGroupsHaveMembers(atSource *acl.Rules, here []*multiraftv1.UserSummary) error {
+	hasMember := map[string]bool{}
+	for _, user := range here {
+		for _, group := range user.GetGroups() {
+			hasMember[group] = true
+		}
+	}
+
+	for _, r := range atSource.List() {
+		if group, isGroup := strings.CutPrefix(r.Principal, "Group:"); isGroup && r.Deny && !hasMember[group] {
+			return protectionObstacle("add its members here with mrctl user groups",
+				"the source denies group %q access to %v, but does not list its members, and it has none here",
+				group, r.Pattern)
+		}
+	}
+	return nil
 }
 
 // membersMissingHere returns, by Group: principal, the source's members that are no members here.

@@ -79,14 +79,19 @@ func (c *Pair) setStarts(ctx context.Context, p *QueuePair, t *multiraftv1.Mirro
 	if len(to) == 0 {
 		return nil
 	}
-	return c.Local.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{
+
+	req := &multiraftv1.ResetQueueRequest{
 		Group:           p.Name,
 		Topic:           t.GetName(),
 		Offsets:         to,
 		ConsumersOnly:   p.ConsumersOnly[t.GetName()],
 		IsFromRestore:   true,
 		OnlyIfFollowing: true,
-	})
+	}
+	if p.DeadLettersApproved[t.GetName()] {
+		req.ApprovedDeadLetterTopic = p.Settings[share.ConfigDeadLetterTopic]
+	}
+	return c.Local.Queues().Reset(ctx, req)
 }
 
 // copyQueueSettings copies the dead-letter topic separately, because only that setting can be rejected

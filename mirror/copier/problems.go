@@ -27,6 +27,10 @@ func buildTopicReport(t *mirroredTopic, result *roundResult) *multiraftv1.Mirror
 	}
 
 	r.LagUnknown = !t.GetPromoted() && len(t.copiers) == 0
+	if !t.completeAt.IsZero() {
+		r.LagMs = time.Since(t.completeAt).Milliseconds()
+	}
+
 	statuses := make([]*partitionStatus, len(t.copiers))
 	for i, c := range t.copiers {
 		s := c.tracker.status()

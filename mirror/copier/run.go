@@ -305,6 +305,7 @@ func (c *copier) dropFinishedTopics(ctx context.Context) error {
 }
 
 func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse) {
+	previous := c.last.topics
 	c.last.topics = topicSet{}
 	isMirrored := map[string]bool{}
 	for _, m := range mirrors.GetTopics() {
@@ -313,6 +314,9 @@ func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *
 		}
 
 		t := &mirroredTopic{MirroredTopic: m}
+		if before := previous[m.GetTopicId()]; before != nil && !c.isAdmitted && !m.GetPromoted() {
+			t.completeAt = before.lastCompleteAt()
+		}
 		t.source, t.sourceErr = meta.SourceOf(m)
 		c.last.topics[m.GetTopicId()] = t
 		isMirrored[m.GetName()] = true

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
@@ -22,6 +23,20 @@ type mirroredTopic struct {
 	copiers []*partitionCopier
 	// sourceEnds holds the observations of a promoted topic's source.
 	sourceEnds []safety.Partition
+	// completeAt is when the copy was last complete, if an obstacle has stopped the copiers.
+	completeAt time.Time
+}
+
+func (t *mirroredTopic) lastCompleteAt() time.Time {
+	if len(t.copiers) == 0 {
+		return t.completeAt
+	}
+
+	var lagMillis int64
+	for _, c := range t.copiers {
+		lagMillis = max(lagMillis, c.tracker.status().lagMillis())
+	}
+	return time.Now().Add(-time.Duration(lagMillis) * time.Millisecond)
 }
 
 func (t *mirroredTopic) lacksPartitions() bool {

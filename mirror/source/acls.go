@@ -19,7 +19,8 @@ type Protection struct {
 	// AdmitsAnonymous is true only if the source is known to accept clients without credentials.
 	AdmitsAnonymous bool
 	ACLs            []kmsg.DescribeACLsResponseResource
-	// GroupMembers holds the stored members of each Group: principal. Only multiraftd reports them.
+	// GroupMembers holds the stored members of each Group: principal. It is nil unless the source reports them,
+	// as multiraftd does since 0.7.0.
 	GroupMembers map[string][]string
 	// Refusal is why the source does not list its ACLs, or nil.
 	Refusal error

@@ -26,6 +26,8 @@ type Queue struct {
 	Group
 	// ConsumersOnly holds the topics that only Kafka consumers receive.
 	ConsumersOnly map[string]bool
+	// DeadLettersApproved holds the topics for which the dead-letter topic was chosen.
+	DeadLettersApproved map[string]bool
 	// Settings omits the values that are the default in both clusters.
 	Settings map[string]string
 	// PartialErr is why Settings is nil, or a topic lacks a partition in Offsets.
@@ -95,10 +97,11 @@ func (s *Cluster) readStartOffsets(ctx context.Context, g kadm.ListedGroup, q *Q
 		return fmt.Errorf("the response describes %d groups", len(resp.Groups))
 	}
 
-	q.Topics, q.ConsumersOnly = map[string]bool{}, map[string]bool{}
+	q.Topics, q.ConsumersOnly, q.DeadLettersApproved = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, t := range resp.Groups[0].Topics {
 		q.Topics[t.Topic] = true
 		q.ConsumersOnly[t.Topic] = kafkatag.ConsumersOnly.IsIn(&t.UnknownTags)
+		q.DeadLettersApproved[t.Topic] = kafkatag.DeadLettersApproved.IsIn(&t.UnknownTags)
 		for _, p := range t.Partitions {
 			at := TopicPartition{t.Topic, p.Partition}
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {

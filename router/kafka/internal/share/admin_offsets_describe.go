@@ -75,6 +75,9 @@ func (h *Admin) describeGroupOffsets(
 			if isQueue && group.IsConsumersOnly(topic.GetTopicId()) {
 				kafkatag.ConsumersOnly.Mark(&got.UnknownTags)
 			}
+			if isQueue && !group.StoredSubscription(topic.GetTopicId()).GetDeadLettersUnapproved() {
+				kafkatag.DeadLettersApproved.Mark(&got.UnknownTags)
+			}
 		}
 
 		for _, number := range t.Partitions {
