@@ -162,4 +162,5 @@ const (
 	LimitNearlyReached = "limit-nearly-reached"
 	LogTimeAhead       = "log-time-ahead"
 	Omitted            = "omitted"
+	RestoreUnfinished  = "restore-unfinished"
 )

@@ -38,7 +38,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
-		uncompactedTopicNotes(c.meta.Topics()),
+		uncompactedTopicNotes(c.meta.Topics()), unfinishedRestoreNotes(c.meta.Topics()),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode), c.queueNotes(),
 		c.offsetsTopicNotes(),
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),
