@@ -25,6 +25,18 @@ func (r Restores) ListTopics(ctx context.Context) (*multiraftv1.ListTopicsRespon
 		&multiraftv1.ListTopicsRequest{RequireLeader: true})
 }
 
+// CheckTopic returns the error with which [Client.CreateTopicOf] would reject t, or else the size of the largest
+// batch for which the nodes have memory. It requires the same permissions as that call.
+//
+// Call it only after [Restores.ListTopics] has returned cluster version 12 or later, because a node of release
+// 0.6.0 would create the topic.
+func (r Restores) CheckTopic(ctx context.Context, t NewTopic) (batchBytesMax int, err error) {
+	req := t.toCreateRequest(make([]byte, RequestIDBytes))
+	req.ValidateOnly = true
+	resp, err := callRPC(ctx, r.rpc, "create topic "+t.Name, multiraftv1.AdminServiceClient.CreateTopic, req)
+	return int(resp.GetBatchBytesMax()), err
+}
+
 // SetState reports the progress of the restore that created a topic with NewTopic.Restore.
 func (r Restores) SetState(ctx context.Context, topicID uint64, state multiraftv1.RestoreState) error {
 	_, err := callRPC(ctx, r.rpc, "set restore state", multiraftv1.AdminServiceClient.AlterTopic,

@@ -154,7 +154,9 @@ func TestRestoreOfLargeRecordsNeedsOnlyMemory(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "--memory") {
 			t.Errorf("Restore() onto a small node = %v, want an error that names --memory", err)
 		}
-		(&largeTopic{jobQueue: small}).wantOffsets("jobs")
+		if topics, err := small.ListTopics(l.ctx); err != nil || len(topics) > 0 {
+			t.Errorf("ListTopics() after the refusal = %v, %v, want no topics", topics, err)
+		}
 	})
 }
 

@@ -522,6 +522,7 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 	entry.Name = t.GetName()
 	entry.Replicas = t.GetReplicas()
 	entry.Compacting = t.GetCompacting()
+	entry.CopyStartMillis = t.GetCopyStartMs()
 	entry.RetentionMillis = t.GetRetention().GetRetentionMs()
 	entry.RetentionBytes = t.GetRetention().GetRetentionBytes()
 	entry.Settings = map[string]string{}

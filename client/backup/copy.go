@@ -28,8 +28,9 @@ type partitionCopyJob struct {
 	// the records in oldManifestEntry were checked against the cluster. Recoveries are numbered in
 	// ascending order.
 	disasterRecoveryNumber uint64
-	topicDeleted           bool // whether the topic was deleted during the backup
-	isIntactAtStart        bool // the recoveries before this run are known to have kept every backed-up offset
+	copiedUntilMillis      int64 // see TopicSummary.copied_until_ms
+	topicDeleted           bool  // whether the topic was deleted during the backup
+	isIntactAtStart        bool  // the recoveries before this run are known to have kept every backed-up offset
 }
 
 func (c *partitionCopyJob) key() topicPartition {
@@ -46,7 +47,9 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 			return fmt.Errorf("backup: internal error: topic %s is missing from the new manifest", c.GetName())
 		}
 		for i := range t.Partitions {
-			todo = append(todo, partitionCopyJob{backupRun: b, topic: t, oldManifestEntry: &t.Partitions[i]})
+			todo = append(todo, partitionCopyJob{
+				backupRun: b, topic: t, oldManifestEntry: &t.Partitions[i], copiedUntilMillis: c.GetCopiedUntilMs(),
+			})
 		}
 	}
 
@@ -302,7 +305,7 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 		c.lostEnd = c.backupRun.lostEnd(&part)
 	}
 
-	watcher := newCompactionWatcher(c.topic, &part)
+	watcher := newCompactionWatcher(c.topic, &part, c.copiedUntilMillis)
 	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.disasterRecoveryNumber = r.Recovery()
@@ -420,6 +423,7 @@ func (c *partitionCopyJob) copyBatches(
 
 		batch, info, err := trimBatch(batch, w.nextOffset, math.MaxInt64)
 		if err == nil && batch != nil {
+			watcher.observeBatch(info)
 			err = w.appendBatch(ctx, batch, info)
 		}
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 // copyGrowthFactorMax limits how much the backup of a compacted partition may grow through
@@ -38,12 +39,27 @@ type compactionWatcher struct {
 	// earlier could miss a key, because compaction removed its old value and its new value comes
 	// later. This field holds the highest CompactionProgress.Horizon that the cluster has reported.
 	restoreEndOffsetMin int64
+	// copiedUntilMillis is TopicSummary.copied_until_ms if the topic's policy includes compact, and otherwise 0.
+	copiedUntilMillis int64
 }
 
-func newCompactionWatcher(t *Topic, p *Partition) *compactionWatcher {
+func newCompactionWatcher(t *Topic, p *Partition, copiedUntilMillis int64) *compactionWatcher {
+	if !t.hasPolicy("compact") {
+		copiedUntilMillis = 0
+	}
+
 	return &compactionWatcher{
-		isFullCopy:     len(p.Segments) == 0,
-		copyIsTooLarge: t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes,
+		copiedUntilMillis: copiedUntilMillis,
+		isFullCopy:        len(p.Segments) == 0,
+		copyIsTooLarge:    t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes,
+	}
+}
+
+// observeBatch raises restoreEndOffsetMin past a batch that a restore or a mirror may have copied. The cluster does
+// not know the source's horizon, so any such batch may replace a value that compaction removed at the source.
+func (w *compactionWatcher) observeBatch(info recordbatch.Info) {
+	if at, ok := leaderAppendTime(info); ok && at.UnixMilli() <= w.copiedUntilMillis {
+		w.restoreEndOffsetMin = max(w.restoreEndOffsetMin, info.EndOffset())
 	}
 }
 

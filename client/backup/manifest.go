@@ -95,6 +95,9 @@ type Topic struct {
 	// Compacting reports whether the cluster was compacting the topic. In backup format versions
 	// below 6 it is always false, whatever the cleanup policy.
 	Compacting bool `json:"compacting,omitempty"`
+	// CopyStartMillis is the time, in Unix milliseconds, at which a restore or a mirror began to copy records
+	// into the topic, or 0. Those records can have earlier append times.
+	CopyStartMillis int64 `json:"copy_start_ms,omitempty"`
 	// Partitions is indexed by partition number.
 	Partitions []Partition `json:"partitions"`
 	// Queues lists the queues that read the topic, sorted by name. In a backup with restore points,

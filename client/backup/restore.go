@@ -342,13 +342,36 @@ func (r *restoreRun) createTopics(ctx context.Context, p *restorePlan) (restored
 	return restored, nil
 }
 
-func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) {
+func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (id uint64, err error) {
+	tieringErr, err := r.requestTopic(ctx, t, func(ctx context.Context, topic client.NewTopic) (err error) {
+		// Ignore the second result, which reports whether the new partitions have leaders yet. The
+		// Producer that appends the records waits for the leaders itself.
+		id, _, err = r.client.CreateTopicOf(ctx, r.topicCreationRequestID(t), topic)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	if tieringErr != nil {
+		r.options.Note(fmt.Sprintf("topic %s is restored without tiered storage, so all its records stay on "+
+			"the nodes. The cluster rejected tiered storage with: %v", r.restoredTopicName(t), tieringErr))
+	}
+	return id, nil
+}
+
+// topicSender sends a request that creates a topic, or only checks it.
+type topicSender func(context.Context, client.NewTopic) error
+
+// requestTopic sends the request for t, and adds a remedy to a rejection. tieringErr is set if the request had to
+// be sent again without tiered storage.
+func (r *restoreRun) requestTopic(ctx context.Context, t *Topic, send topicSender) (tieringErr, err error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
 	replicas := r.replicationFactor(t)
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
-		return 0, fmt.Errorf("topic %s: a retention of %d ms exceeds the maximum that the client supports",
+		return nil, fmt.Errorf("topic %s: a retention of %d ms exceeds the maximum that the client supports",
 			t.Name, t.RetentionMillis)
 	}
 
@@ -362,35 +385,32 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		Compacting:   new(false),
 	}
 
-	id, err := r.createMarkedTopic(callCtx, t, topic)
+	err = r.requestMarkedTopic(callCtx, t, topic, send)
 	if topic.Settings[topicsetting.RemoteStorageEnable] == "true" && errors.Is(err, client.InvalidArgument) {
-		cause := err
+		tieringErr = err
 		topic.Settings[topicsetting.RemoteStorageEnable] = "false"
-		if id, err = r.createMarkedTopic(callCtx, t, topic); err == nil {
-			r.options.Note(fmt.Sprintf("topic %s is restored without tiered storage, so all its records stay on "+
-				"the nodes. The cluster rejected tiered storage with: %v", topic.Name, cause))
-		}
+		err = r.requestMarkedTopic(callCtx, t, topic, send)
 	}
 
 	r.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
-		return 0, fmt.Errorf("%w: %w; delete the topic and restore again. "+
+		return nil, fmt.Errorf("%w: %w; delete the topic and restore again. "+
 			"To resume an earlier restore instead, run it again, with --renumber only if all partitions of the "+
 			"existing topic start at offset 0", ErrOffsets, err)
 	case len(topic.Settings) > 0 && errors.Is(err, client.InvalidArgument):
-		return 0, fmt.Errorf("%w; use --no-settings to restore without the topic configs", err)
+		return nil, fmt.Errorf("%w; use --no-settings to restore without the topic configs", err)
 	case errors.Is(err, client.TopicExists):
-		return 0, fmt.Errorf(
+		return nil, fmt.Errorf(
 			"%w; delete the existing topic, or restore under another name with --topic %s --as NAME",
 			err, usertext.Word(t.Name))
 	case errors.Is(err, client.NotEnoughNodes):
-		return 0, fmt.Errorf("%w; use --replicas N to restore with a lower replication factor", err)
+		return nil, fmt.Errorf("%w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:
-		return 0, err
+		return nil, err
 	}
 
-	return id, nil
+	return tieringErr, nil
 }
 
 // omitsSettings exempts the registry's topic, because the registry is read-only without its cleanup.policy.

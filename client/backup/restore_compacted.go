@@ -42,9 +42,10 @@ func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 }
 
 // isOnlyCompacted reports whether the topic's cleanup policy disables its retention limits.
-func (t *Topic) isOnlyCompacted() bool {
-	policy := strings.Split(t.Settings[topicsetting.CleanupPolicy], ",")
-	return slices.Contains(policy, "compact") && !slices.Contains(policy, "delete")
+func (t *Topic) isOnlyCompacted() bool { return t.hasPolicy("compact") && !t.hasPolicy("delete") }
+
+func (t *Topic) hasPolicy(policy string) bool {
+	return slices.Contains(strings.Split(t.Settings[topicsetting.CleanupPolicy], ","), policy)
 }
 
 // turnOnCompaction turns on compaction for the topics that were compacted when they were backed up.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/schemacopy"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -95,24 +97,61 @@ func (r *restoreRun) listTargetTopics(ctx context.Context, p *restorePlan) error
 	return err
 }
 
-// checkTopicsCanBeCreated checks the names and the replication factors. For a name that is in use, a request to
-// create the topic changes nothing, and succeeds only if an earlier restore of this backup created it.
+// checkTopicsCanBeCreated returns the errors of the first topics that the cluster would reject.
 func (r *restoreRun) checkTopicsCanBeCreated(ctx context.Context, p *restorePlan) error {
-	var refused []error
-	for _, t := range p.topics {
-		if p.targetTopics[r.restoredTopicName(t)] != nil {
-			_, err := r.createTopic(ctx, t)
-			refused = append(refused, err)
-			continue
+	refused := make([]error, len(p.topics))
+	err := async.Try(ctx, concurrentPartitionsMax, len(p.topics), func(ctx context.Context, i int) error {
+		refused[i] = r.checkTopicCanBeCreated(ctx, p, p.topics[i])
+		if mayHaveSucceeded(refused[i]) { // the cluster did not respond
+			return refused[i]
 		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 
-		if nodes := len(p.status.GetNodes()); nodes > 0 && int(r.replicationFactor(t)) > nodes {
-			return fmt.Errorf("%w: topic %s needs %d replicas, but the number of nodes is %d; "+
-				"use --replicas N to restore with a lower replication factor",
-				client.NotEnoughNodes, t.Name, r.replicationFactor(t), nodes)
-		}
+	const listedMax = 10
+	refused = slices.DeleteFunc(refused, func(err error) bool { return err == nil })
+	if n := len(refused); n > listedMax {
+		refused = append(refused[:listedMax], fmt.Errorf("%d more topics cannot be created", n-listedMax))
 	}
 	return errors.Join(refused...)
+}
+
+// checkTopicCanBeCreated changes nothing. For a name that is in use, a request to create the topic succeeds only if
+// an earlier restore of this backup created it.
+func (r *restoreRun) checkTopicCanBeCreated(ctx context.Context, p *restorePlan, t *Topic) error {
+	name := r.restoredTopicName(t)
+	if p.targetTopics[name] != nil {
+		_, err := r.requestTopic(ctx, t, func(ctx context.Context, topic client.NewTopic) error {
+			_, _, err := r.client.CreateTopicOf(ctx, r.topicCreationRequestID(t), topic)
+			return err
+		})
+		return err
+	}
+
+	if nodes := len(p.status.GetNodes()); nodes > 0 && int(r.replicationFactor(t)) > nodes {
+		return fmt.Errorf("%w: topic %s needs %d replicas, but the number of nodes is %d; "+
+			"use --replicas N to restore with a lower replication factor",
+			client.NotEnoughNodes, t.Name, r.replicationFactor(t), nodes)
+	}
+	if p.clusterVersion < clusterversion.CompleteCopies {
+		return nil
+	}
+
+	var batchBytesMax int
+	_, err := r.requestTopic(ctx, t, func(ctx context.Context, topic client.NewTopic) (err error) {
+		batchBytesMax, err = r.client.Restores().CheckTopic(ctx, topic)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := checkBatchFits(p.verified.largestBatchByTopic[t.ID], batchBytesMax); err != nil {
+		return fmt.Errorf("topic %s: %w", name, err)
+	}
+	return nil
 }
 
 // isUnfinished reports whether the topic of that name is yet to be created, or its restore was interrupted.

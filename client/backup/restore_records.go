@@ -75,7 +75,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
 
-		if err := r.checkBatchFits(ctx, topic, largestBatch); err != nil {
+		if err := checkBatchFits(largestBatch, int(described.GetBatchBytesMax())); err != nil {
 			return err
 		}
 
@@ -126,19 +126,10 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	return err
 }
 
-// checkBatchFits fails before the first append, because the batches after a rejected one would be stored
-// at the wrong offsets.
-func (r *restoreRun) checkBatchFits(ctx context.Context, topic *Restored, largestBatch int) error {
-	ctx, cancel := withTimeout(ctx, r.options.Timeout)
-	defer cancel()
-
-	desc, err := r.client.Describe(ctx, topic.As, false)
-	if err != nil {
-		return err
-	}
-
-	// The cluster exempts restored batches from all other limits.
-	if limit := int(desc.GetBatchBytesMax()); largestBatch > limit {
+// checkBatchFits must pass before the first append, because the batches after a rejected one would be stored
+// at the wrong offsets. The cluster exempts restored batches from all limits but that of the nodes' memory.
+func checkBatchFits(largestBatch, limit int) error {
+	if largestBatch > limit {
 		return fmt.Errorf("the backup contains a batch of %d bytes, but the nodes have memory only for %d bytes; "+
 			"give every node 32 times the size of the batch as --memory, then restore again", largestBatch, limit)
 	}

@@ -423,12 +423,12 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 	to.cluster.SetBatchBytesMax(4)
 
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	if err == nil || !strings.Contains(err.Error(), "--memory") || len(to.storedRecords("b", 0)) != 0 {
-		t.Errorf("Restore(oversized batch) = %v, want an error naming --memory and no records stored", err)
+	if err == nil || !strings.Contains(err.Error(), "--memory") || len(to.cluster.Topics()) != 0 {
+		t.Errorf("Restore(oversized batch) = %v, want an error naming --memory and no topic", err)
 	}
 
 	to.cluster.SetBatchBytesMax(4 << 20)
-	to.mustRestore(dir) // reuses the empty topic that the failed restore created
+	to.mustRestore(dir)
 	to.wantSameRecords("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})
 	wantError(t, err, client.NotEnoughNodes, "--replicas")

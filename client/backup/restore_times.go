@@ -51,31 +51,38 @@ func (r *restoreRun) planRecordTimes(_ context.Context, p *restorePlan) error {
 	}
 }
 
-// createMarkedTopic creates a topic that is marked as being restored. The mark needs the same permission as
-// the append times, and only a restore without those can do without it.
-func (r *restoreRun) createMarkedTopic(ctx context.Context, t *Topic, topic client.NewTopic) (uint64, error) {
-	if r.times.canMarkTopics {
-		topic.Restore = &multiraftv1.TopicRestore{SchemasUnknown: r.options.NoSchemas}
+// requestMarkedTopic requests a topic that is marked as being restored. The mark needs the alter permission, as
+// append times and offset gaps do. Only a topic that has neither can do without it.
+func (r *restoreRun) requestMarkedTopic(ctx context.Context, t *Topic, topic client.NewTopic, send topicSender) error {
+	if !r.times.canMarkTopics {
+		return send(ctx, topic)
 	}
 
-	// Ignore the second result, which reports whether the new partitions have leaders yet. The
-	// Producer that appends the records waits for the leaders itself.
-	id, _, err := r.client.CreateTopicOf(ctx, r.topicCreationRequestID(t), topic)
-	if topic.Restore == nil || !errors.Is(err, client.NotAllowed) {
-		return id, err
+	marked := topic
+	marked.Restore = &multiraftv1.TopicRestore{SchemasUnknown: r.options.NoSchemas}
+	denial := send(ctx, marked)
+	if !errors.Is(denial, client.NotAllowed) {
+		return denial
 	}
-	if r.times.keepsTimes {
-		return 0, &copyplan.Obstacle{
-			Kind:    copyplan.RecordTimes,
-			Problem: fmt.Sprintf("%v; keeping the records' times needs both create and alter on the topic", err),
-			Remedy:  "grant both",
-			Cause:   err,
-		}
+	if !r.times.keepsTimes && !t.hasOffsetGaps() {
+		return send(ctx, topic)
 	}
 
-	topic.Restore = nil
-	id, _, err = r.client.CreateTopicOf(ctx, r.topicCreationRequestID(t), topic)
-	return id, err
+	// No flag helps a user who lacks create too.
+	if _, err := r.client.Restores().CheckTopic(ctx, topic); errors.Is(err, client.NotAllowed) {
+		return fmt.Errorf("%w; grant both create and alter on the topic", err)
+	}
+	if t.hasOffsetGaps() {
+		return fmt.Errorf("%w: %w; transactions or compaction left gaps in the topic's offsets, and keeping them "+
+			"needs alter on the topic; grant it, or select other topics with --topic", ErrRefused, denial)
+	}
+
+	return &copyplan.Obstacle{
+		Kind:    copyplan.RecordTimes,
+		Problem: fmt.Sprintf("%v; keeping the records' times needs alter on the topic", denial),
+		Remedy:  "grant it",
+		Cause:   denial,
+	}
 }
 
 // resumeTopic prepares a topic for the first append of this run. An earlier run's pause of retention may end

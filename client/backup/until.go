@@ -30,7 +30,7 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 // The later point supplies:
 //
 //   - the records that were stored before t
-//   - the topics that were created after the earlier point
+//   - the topics that were created after the earlier point, except copies that were made after t
 //   - further deny ACLs
 //   - with o.NoRewind, the committed offsets, capped at the end of the restored records
 //
@@ -174,6 +174,11 @@ func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, 
 			view.Topics[i] = t // keep the topic configs of the earlier restore point
 		}
 	}
+
+	// A copy keeps the append times of its source, so its records do not show that it existed.
+	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool {
+		return before != nil && !known[t.ID] && t.CopyStartMillis >= u.restoreTime.UnixMilli()
+	})
 
 	if err := u.dropRecordsAfterRestoreTime(ctx, view, before); err != nil {
 		return nil, err

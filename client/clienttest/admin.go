@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/multiraftd/multiraftd/internal/clusterversion"
 	"github.com/multiraftd/multiraftd/internal/healthkind"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -48,6 +49,10 @@ func (s *adminService) CreateTopic(
 	}
 	if why := invalidTopicConfigReason(req); why != "" {
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
+	}
+
+	if req.GetValidateOnly() && s.cluster.clusterVersion >= clusterversion.CompleteCopies {
+		return &multiraftv1.CreateTopicResponse{BatchBytesMax: s.cluster.batchBytesMax}, nil
 	}
 
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))

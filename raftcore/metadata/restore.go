@@ -30,6 +30,7 @@ func (m *topicCommandHandler) updateRestore(
 
 	next := shallowCopyTopic(t)
 	next.Restore = &metav1.TopicRestore{
+		StartMs:        t.GetRestore().GetStartMs(),
 		TimeMs:         update.GetTimeMs(),
 		Finished:       update.GetFinished() || t.GetRestore().GetFinished(),
 		SchemasUnknown: t.GetRestore().GetSchemasUnknown(),

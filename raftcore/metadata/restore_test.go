@@ -13,7 +13,7 @@ func TestRestoreMarkStaysFinished(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	create := encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, RequestIDBytes),
-		Restore: &metav1.TopicRestore{TimeMs: 1, SchemasUnknown: true},
+		Restore: &metav1.TopicRestore{StartMs: 1, TimeMs: 1, SchemasUnknown: true},
 	}}})
 
 	w.entryClusterVersion = raftcore.Version11
@@ -31,7 +31,7 @@ func TestRestoreMarkStaysFinished(t *testing.T) {
 
 	w.reopenStateMachine()
 	topic, _ := w.machine.State().Topic(id)
-	want := &metav1.TopicRestore{TimeMs: 3, Finished: true, SchemasUnknown: true}
+	want := &metav1.TopicRestore{StartMs: 1, TimeMs: 3, Finished: true, SchemasUnknown: true}
 	if !proto.Equal(topic.GetRestore(), want) {
 		t.Errorf("Topic.restore = %v, want %v", topic.GetRestore(), want)
 	}

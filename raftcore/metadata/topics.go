@@ -22,20 +22,38 @@ func (m *topicCommandHandler) createTopic(
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
 
-	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
-		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion),
-		validateCreateMirror(c, entryVersion), checkRestoreSupported(c.GetRestore(), entryVersion))
+	t, err := m.validatedNewTopic(c, entryVersion)
 	if err != nil {
-		return refusedOutcome(err)
-	}
-
-	t := m.newTopic(c)
-	if err := m.applyTieringRules(nil, t, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
 
 	m.addTopic(t, c, entryVersion, b)
 	return raftcore.Outcome{Value: t}
+}
+
+// CheckCreateTopic returns the error with which the state machine would reject c in this state.
+func (s *State) CheckCreateTopic(c *metav1.CreateTopic) error {
+	m := topicCommandHandler{machineState: &machineState{state: s}}
+	for _, n := range s.nodes {
+		m.nodeLoads.upsertNode(n)
+	}
+
+	_, err := m.validatedNewTopic(c, s.Version())
+	return err
+}
+
+func (m *topicCommandHandler) validatedNewTopic(
+	c *metav1.CreateTopic, entryVersion raftcore.Version,
+) (*metav1.Topic, error) {
+	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
+		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion),
+		validateCreateMirror(c, entryVersion), checkRestoreSupported(c.GetRestore(), entryVersion))
+	if err != nil {
+		return nil, err
+	}
+
+	t := m.newTopic(c)
+	return t, m.applyTieringRules(nil, t, entryVersion)
 }
 
 // newTopic returns the topic that c creates, still without partitions.

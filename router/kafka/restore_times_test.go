@@ -173,3 +173,30 @@ func TestUnfinishedRestoreKeepsExpired(t *testing.T) {
 		}
 	})
 }
+
+func TestCreateTopicValidateOnly(t *testing.T) {
+	testkit.Integration(t)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		check := func(replicas uint32, settings map[string]string) (int, error) {
+			topic := client.NewTopic{Name: "new", Partitions: 1, Replicas: replicas, Settings: settings}
+			return c.goClient.Restores().CheckTopic(c.ctx, topic)
+		}
+
+		if limit, err := check(3, nil); err != nil || limit == 0 {
+			t.Errorf("CheckTopic(valid topic) = %d, %v, want a limit for batches", limit, err)
+		}
+		if _, err := check(5, nil); !errors.Is(err, client.NotEnoughNodes) {
+			t.Errorf("CheckTopic(5 replicas) = %v, want NotEnoughNodes", err)
+		}
+		for name, value := range map[string]string{"min.insync.replicas": "3", "remote.storage.enable": "true"} {
+			if _, err := check(3, map[string]string{name: value}); !errors.Is(err, client.InvalidArgument) {
+				t.Errorf("CheckTopic(%s=%s) = %v, want InvalidArgument", name, value, err)
+			}
+		}
+
+		if topics, err := c.goClient.ListTopicsFromLeader(c.ctx); err != nil || len(topics) > 0 {
+			t.Errorf("ListTopics() = %v, %v, want no topics", topics, err)
+		}
+	})
+}

@@ -48,6 +48,11 @@ func (s *TopicAdmin) CreateTopic(
 		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
+	// Below this version, the leader could be a node that ignores the field.
+	if req.GetValidateOnly() && !s.deps.Backend.Table().Meta.Version().Has(raftcore.FeatureCompleteCopies) {
+		return nil, request.NeedsUpgrade(s.deps.Backend, "validate_only", raftcore.FeatureCompleteCopies)
+	}
+
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.ReplicaHandle) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
@@ -75,27 +80,31 @@ func (s *TopicAdmin) createTopicAsLeader(
 		return nil, err
 	}
 
+	create := &metav1.CreateTopic{
+		Name:         req.GetName(),
+		Partitions:   req.GetPartitions(),
+		Replicas:     req.GetReplicas(),
+		RequestId:    req.GetRequestId(),
+		Config:       config,
+		Away:         s.nodesToAvoid(req.GetReplicas()),
+		FirstOffsets: req.GetFirstOffsets(),
+		AutoCreate:   req.GetAutoCreate(),
+		Assignments:  toMetadataAssignments(req.GetAssignments()),
+		Mirror:       mirror,
+		Restore:      restore,
+	}
+	if req.GetValidateOnly() {
+		return s.validateCreateTopic(create)
+	}
+
 	// As in Kafka, an application that ensures that its topic exists needs no quota.
 	added := int(req.GetPartitions())
 	if _, exists := s.deps.Backend.Table().Meta.TopicByName(req.GetName()); exists {
 		added = 0
 	}
 
-	o, err := s.proposeMutation(ctx, h, added, &metav1.Command{
-		Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
-			Name:         req.GetName(),
-			Partitions:   req.GetPartitions(),
-			Replicas:     req.GetReplicas(),
-			RequestId:    req.GetRequestId(),
-			Config:       config,
-			Away:         s.nodesToAvoid(req.GetReplicas()),
-			FirstOffsets: req.GetFirstOffsets(),
-			AutoCreate:   req.GetAutoCreate(),
-			Assignments:  toMetadataAssignments(req.GetAssignments()),
-			Mirror:       mirror,
-			Restore:      restore,
-		}},
-	})
+	o, err := s.proposeMutation(ctx, h, added,
+		&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: create}})
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +120,16 @@ func (s *TopicAdmin) createTopicAsLeader(
 		Ready:        s.AwaitLeaders(ctx, topic),
 		FirstOffsets: topic.GetFirstOffsets(),
 	}, nil
+}
+
+// validateCreateTopic serves a request with validate_only.
+func (s *TopicAdmin) validateCreateTopic(c *metav1.CreateTopic) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.deps.Backend.Table().Meta.CheckCreateTopic(c); err != nil {
+		return nil, request.ClientError(s.deps.Backend, err)
+	}
+
+	batchBytesMax, _ := s.deps.Config.LargestBatchBytes()
+	return &multiraftv1.CreateTopicResponse{BatchBytesMax: uint32(batchBytesMax)}, nil
 }
 
 // newTopicConfig validates and returns the config of a new topic.
@@ -202,6 +221,7 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 	meta := s.deps.Backend.Table().Meta
 	resp := &multiraftv1.ListTopicsResponse{ClusterVersion: uint32(meta.Version())}
 	for _, t := range meta.TopicsByName() {
+		copyStart, copiedUntil := copyTimesOf(t)
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name:       t.GetName(),
 			TopicId:    t.GetTopicId(),
@@ -215,6 +235,8 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 
 			RetentionDefaults: t.GetConfig().GetRetentionDefaults(),
 			RestoreState:      restoreStateOf(t),
+			CopyStartMs:       copyStart,
+			CopiedUntilMs:     copiedUntil,
 		})
 	}
 	return resp

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -9,6 +10,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -33,6 +35,7 @@ func (s *TopicAdmin) restoreMarkOfNewTopic(req *multiraftv1.CreateTopicRequest) 
 		return nil, err
 	}
 
+	mark.StartMs = mark.GetTimeMs()
 	mark.SchemasUnknown = req.GetRestore().GetSchemasUnknown()
 	return mark, nil
 }
@@ -67,6 +70,16 @@ func restoreStateOf(t *metav1.Topic) multiraftv1.RestoreState {
 	default:
 		return multiraftv1.RestoreState_RESTORE_STATE_RUNNING
 	}
+}
+
+// copyTimesOf returns TopicSummary.copy_start_ms and copied_until_ms.
+func copyTimesOf(t *metav1.Topic) (startMillis, untilMillis int64) {
+	restoreStart, mirror := t.GetRestore().GetStartMs(), t.GetMirror()
+	startMillis = cmp.Or(restoreStart, mirror.GetStartMs())
+	if metadata.IsFollowing(t) {
+		return startMillis, math.MaxInt64
+	}
+	return startMillis, max(restoreStart, mirror.GetStartMs(), mirror.GetPromotedMs())
 }
 
 // retentionPauseEnd returns the Unix time at which the current pause of t's time-based retention ends,

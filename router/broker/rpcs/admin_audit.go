@@ -11,7 +11,7 @@ import (
 func createTopicActions(_ *metadata.State, r *multiraftv1.CreateTopicRequest) iter.Seq[audit.Action] {
 	a := audit.NewAction(audit.CreateTopic, audit.TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).
 		WithDetail("replicas", r.GetReplicas()).
-		WithFlag("pinned", len(r.GetAssignments()) > 0)
+		WithFlag("pinned", len(r.GetAssignments()) > 0).WithFlag("validate_only", r.GetValidateOnly())
 	if r.GetAutoCreate() {
 		a.Operation = audit.AutoCreateTopic
 	}
