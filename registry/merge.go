@@ -173,10 +173,12 @@ func (m *merger) place(v *Version, subject *mergedSubject) (*Version, error) {
 	return &placed, nil
 }
 
-// wasWithdrawn reports whether v would become the latest version of a subject that may have had it before. An
-// operator has then deleted it permanently.
+// wasWithdrawn reports whether v would become the latest version of its subject in the registry that assigned its
+// ID. An operator has then deleted it permanently.
 func (m *merger) wasWithdrawn(v *Version, subject *mergedSubject) bool {
-	return v.Number > m.target.latest(subject.name, false).Number && m.target.HasPassed(v.ID)
+	isOwnVersion := m.target.marker.Origin == m.source.marker.Origin && subject.name == v.Subject &&
+		m.target.HasPassed(v.ID)
+	return isOwnVersion && v.Number > m.target.latest(subject.name, false).Number
 }
 
 // copyConfig also gives the subject the global settings of the source that differ in the target.

@@ -156,6 +156,25 @@ func TestMergeKeepsDeletions(t *testing.T) {
 	wantVersions(t, f.State, "copy-value/1=1 copy-value/2=2 orders-value/1=1~ orders-value/2=2~")
 }
 
+func TestMergeTopicByTopicGivesLatestVersion(t *testing.T) {
+	source := newFixture(t)
+	source.register("pay-value", "c")
+	earlier := source.State
+	source.register("orders-value", "a", Reference{"c", "pay-value", 1})
+	source.register("pay-value", "cd")
+	backedUp := source.State
+
+	target := newTarget(t, 0)
+	target.merge(backedUp, ordersOnly)
+	target.merge(backedUp, Selection{Topics: map[string]string{"pay": "pay"}})
+	wantVersions(t, target.State, "orders-value/1=2 pay-value/1=1 pay-value/2=3")
+
+	for _, state := range []*State{earlier, backedUp} {
+		source.merge(state, Selection{Topics: map[string]string{"pay": "copy"}})
+	}
+	wantVersions(t, source.State, "copy-value/1=1 copy-value/2=3 orders-value/1=2 pay-value/1=1 pay-value/2=3")
+}
+
 func TestMergeKeepsCompatibilityLevel(t *testing.T) {
 	source := newFixture(t)
 	source.register("orders-value", "a")
