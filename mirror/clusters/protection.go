@@ -80,7 +80,8 @@ func checkDeniedGroupsHaveMembers(atSource *acl.Rules, here []*multiraftv1.UserS
 
 	for _, r := range atSource.List() {
 		if group, isGroup := strings.CutPrefix(r.Principal, "Group:"); isGroup && r.Deny && !hasMember[group] {
-			return protectionObstacle("add its members here with mrctl user groups",
+			return protectionObstacle("add all its members here with mrctl user groups (any one user, if tokens "+
+				"list that group)",
 				"the source denies group %q access to %v, but does not list its members, and it has none here",
 				group, r.Pattern)
 		}
