@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/test/sim/tiered"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -20,7 +21,13 @@ func TestTieringSeedsReachEveryEvent(t *testing.T) {
 	}
 
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
-		r := runTieringScenario(seed, nil)
+		run := runTieringScenario
+		if slices.Equal(missing, []faultKind{firstTieringEvent + faultKind(tiered.DeletedAfterRecovery)}) {
+			// A third of the disasters have this event, and only one seed in nine is a disaster.
+			run = func(seed uint64, _ func(string)) sweep.Result { return runDisasterScenario(seed|tieredSeedBit, nil) }
+		}
+
+		r := run(seed, nil)
 		if r.Violation != "" {
 			t.Fatalf("seed %d violated an invariant: %s", seed, r.Violation)
 		}
