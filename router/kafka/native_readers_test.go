@@ -454,14 +454,14 @@ func testBackupOfTransactions(p *transactionalTopic) {
 
 	for name, o := range runs { // the order does not matter
 		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
-		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8,
+		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 9,
 			append(slices.Clone(initialRecords), "7:second")...)
 		var at *multiraftv1.ConsumerPosition
 		testkit.Eventually(p.t, "the coordinator's node has reached the new partition's leader", func() bool {
 			at = p.consumerPosition()
 			return at != nil && at.End != nil
 		})
-		if at.GetCommitted() != 8 || at.GetEnd() != 8 {
+		if at.GetCommitted() != 9 || at.GetEnd() != 9 {
 			p.t.Errorf("%s: the restored position is %v, want the end of the partition", name, at)
 		}
 	}
@@ -489,7 +489,7 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	})
 	p.endTransaction(kgo.TryCommit)
 	must(p.t, <-done)
-	p.checkReadRecords(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
+	p.checkReadRecords(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 7, "5:open")
 }
 
 // testBackupAfterMarkerExpired checks that a backup still succeeds after the transaction markers
@@ -510,7 +510,7 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 
 	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)
-	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6,
+	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 7,
 		append(slices.Clone(initialRecords), "5:second")...)
-	p.checkReadRecords(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")
+	p.checkReadRecords(p.restore("points", runs["points"]), client.ReadConfig{}, 7, "5:second")
 }
