@@ -160,10 +160,18 @@ func (g *authFixture) permissionCases() []permissionCase {
 			})},
 		{"AdminService.CreateTopic", []string{"create topic:new", "alter cluster"},
 			bindUnaryCall(g.adminClient.CreateTopic, &multiraftv1.CreateTopicRequest{Name: "new", Mirror: testSource})},
+		{"AdminService.CreateTopic", []string{"create topic:new", "alter topic:new"},
+			bindUnaryCall(g.adminClient.CreateTopic, &multiraftv1.CreateTopicRequest{
+				Name: "new", Restore: &multiraftv1.TopicRestore{},
+			})},
 		{"AdminService.AlterTopic", []string{"alter-configs " + topic},
 			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, RetentionMs: &ms})},
 		{"AdminService.AlterTopic", []string{"alter-configs " + topic, "alter cluster"},
 			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, Replicas: &three})},
+		{"AdminService.AlterTopic", []string{"alter " + topic},
+			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{
+				Topic: name, RestoreState: multiraftv1.RestoreState_RESTORE_STATE_FINISHED,
+			})},
 		{"AdminService.AddPartitions", []string{"alter " + topic},
 			bindUnaryCall(g.adminClient.AddPartitions, &multiraftv1.AddPartitionsRequest{
 				Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "orders"},

@@ -33,15 +33,11 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Changes a topic's retention, replication factor or [Kafka topic settings](kafka.md).",
 		HandledBy: "TopicAdmin",
 		Requires: []Permission{
-			onlyIf("to change the replication factor",
-				func(r *multiraftv1.AlterTopicRequest) bool { return r.Replicas != nil },
-				onCluster(acl.Alter)),
+			onlyIf("to change settings", altersTopicSettings, onTopic(acl.AlterConfigs)),
+			toChangeReplicationFactor(),
 			onlyIf("to set the restore state",
-				func(r *multiraftv1.AlterTopicRequest) bool { return r.GetRestoreState() != 0 },
+				func(r *multiraftv1.AlterTopicRequest) bool { return !altersTopicSettings(r) },
 				onTopic(acl.Alter)),
-			onlyIf("for any other change",
-				func(r *multiraftv1.AlterTopicRequest) bool { return r.GetRestoreState() == 0 },
-				onTopic(acl.AlterConfigs)),
 		},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.NotEnoughNodes, reason.InvalidArgument),
 		Audit:   auditAs(audit.AlterTopic, "topic", alterTopicAction),
@@ -438,3 +434,14 @@ var adminService = newService("AdminService", []*RPC{
 			}),
 	},
 })
+
+// altersTopicSettings is false for a request that sets the restore state, which may change nothing else.
+func altersTopicSettings(r *multiraftv1.AlterTopicRequest) bool { return r.GetRestoreState() == 0 }
+
+// toChangeReplicationFactor also lists the permission that such a request needs as a change of settings.
+func toChangeReplicationFactor() Permission {
+	p := onlyIf("to change the replication factor",
+		func(r *multiraftv1.AlterTopicRequest) bool { return r.Replicas != nil }, onCluster(acl.Alter))
+	p.ACLs = slices.Concat(onTopic(acl.AlterConfigs).ACLs, p.ACLs)
+	return p
+}
