@@ -75,7 +75,8 @@ func (h *Admin) describeGroupOffsets(
 			if isQueue && group.IsConsumersOnly(topic.GetTopicId()) {
 				kafkatag.ConsumersOnly.Mark(&got.UnknownTags)
 			}
-			if isQueue && !group.StoredSubscription(topic.GetTopicId()).GetDeadLettersUnapproved() {
+			if isQueue && group.Config.DeadLetterTopic != "" &&
+				!group.StoredSubscription(topic.GetTopicId()).GetDeadLettersUnapproved() {
 				kafkatag.DeadLettersApproved.Mark(&got.UnknownTags)
 			}
 		}
