@@ -97,8 +97,13 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 		out = append(out, b[:prefixBytes]...)
 	}
 
+	return finishFiltered(out, count, lastDelta, latest), nil
+}
+
+// finishFiltered updates the header of a batch from which records were removed.
+func finishFiltered(out []byte, count int, lastDelta, latestMillis int64) []byte {
 	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(lastDelta))
-	binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(latest))
+	binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(latestMillis))
 	binary.BigEndian.PutUint32(out[recordCountAt:], uint32(count))
-	return setCodecAndChecksum(out, Plain), nil
+	return setCodecAndChecksum(out, Plain)
 }

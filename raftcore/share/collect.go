@@ -21,6 +21,8 @@ type Source struct {
 	Read func(from raftcore.Offset, bytesMax int) (batches [][]byte, next raftcore.Offset, err error)
 	// Inflate decompresses a batch. Collect does not modify the result.
 	Inflate func(batch []byte) ([]byte, error)
+	// Cache is optional.
+	Cache BatchCache
 	// AlwaysInflate also decompresses the batches that need no cutting.
 	AlwaysInflate bool
 	// NowMillis is the time for DelayHeader. If it is 0, the header has no effect.
@@ -29,6 +31,16 @@ type Source struct {
 	Retried []Span
 	// NewFrom is the first offset that no fetch has reached. Earlier delays are known, unless they are wanted.
 	NewFrom raftcore.Offset
+}
+
+// BatchCache keeps the batches of which Collect has taken a part, so that the cost of a later call
+// depends only on the records that it wants.
+type BatchCache interface {
+	// Find returns the batch that covers an offset, or nil. From that offset on, the batch must have
+	// the records that Source.Read would return now.
+	Find(raftcore.Offset) *recordbatch.Indexed
+	// Add offers the uncompressed form of a batch from the latest Source.Read. It must not keep batch.
+	Add(batch []byte)
 }
 
 // UnreadableError is an error of Source.Read that affects only a range of offsets, such as a part of an
@@ -65,8 +77,7 @@ func Collect(src Source, wanted []Delivery, bytesMax int) (Collected, error) {
 	c := collector{src: src, wanted: slices.Clone(wanted), bytesMax: bytesMax}
 	for len(c.wanted) > 0 {
 		from := c.wanted[0].First
-		readBytes := min(int64(max(1, bytesMax-c.Bytes)), c.wanted[0].Len()*readBytesPerOffset)
-		batches, next, err := src.Read(from, int(readBytes))
+		batches, next, err := c.read(from)
 		if err != nil {
 			return c.endAtError(from, err)
 		}
@@ -89,6 +100,40 @@ func Collect(src Source, wanted []Delivery, bytesMax int) (Collected, error) {
 		}
 	}
 	return c.Collected, nil
+}
+
+// read is like Source.Read, for the first wanted offset.
+func (c *collector) read(from raftcore.Offset) (batches [][]byte, next raftcore.Offset, err error) {
+	batches, next, c.isFromCache = c.readCached(from)
+	if c.isFromCache {
+		return batches, next, nil
+	}
+
+	readBytes := min(int64(max(1, c.bytesMax-c.Bytes)), c.wanted[0].Len()*readBytesPerOffset)
+	return c.src.Read(from, int(readBytes))
+}
+
+// readCached returns the part of a cached batch from the first to the last wanted offset.
+func (c *collector) readCached(from raftcore.Offset) (batches [][]byte, next raftcore.Offset, ok bool) {
+	if c.src.Cache == nil {
+		return nil, 0, false
+	}
+	cached := c.src.Cache.Find(from)
+	if cached == nil {
+		return nil, 0, false
+	}
+
+	base, end := cached.Offsets()
+	to := int64(c.lastWantedEnd(raftcore.Offset(end)))
+	if int64(from) == base && to >= end {
+		return nil, 0, false // a whole batch keeps its compression
+	}
+
+	part, partEnd := cached.Cut(int64(from), to)
+	if part != nil {
+		batches = [][]byte{part}
+	}
+	return batches, raftcore.Offset(partEnd), true
 }
 
 // endAtError returns the result of Collect after a read from the given offset has failed.
@@ -115,12 +160,16 @@ func (c *collector) lookAhead(from raftcore.Offset) error {
 		if err != nil {
 			return err
 		}
-		if raftcore.Offset(info.BaseOffset) < from {
+
+		// A batch from the store has been searched to its end.
+		isBegun := raftcore.Offset(info.BaseOffset) < from
+		if isBegun && !c.isFromCache {
 			continue
 		}
 
 		// The fetch that wants an undecodable batch reports it.
-		if _, _, err := c.findDelayed(batch, info.Compression != 0); err != nil || len(c.Delayed) == known {
+		_, _, err = c.findDelayed(batch, info.Compression != 0)
+		if err != nil || len(c.Delayed) == known && !isBegun {
 			break
 		}
 	}
@@ -165,6 +214,8 @@ type collector struct {
 	src      Source
 	wanted   []Delivery // the offsets that are not examined yet
 	bytesMax int
+	// isFromCache means that the latest read has returned a part of a cached batch.
+	isFromCache bool
 }
 
 // skipTo records that there is no record from the first wanted offset up to end.
@@ -248,6 +299,12 @@ func (c *collector) wantedBefore(end raftcore.Offset) []Delivery {
 	return c.wanted[:n]
 }
 
+// lastWantedEnd returns the end of the last wanted span that starts before end. There must be one.
+func (c *collector) lastWantedEnd(end raftcore.Offset) raftcore.Offset {
+	wanted := c.wantedBefore(end)
+	return wanted[len(wanted)-1].End
+}
+
 func (c *collector) addUndecodable(wanted []Delivery, batch Span) {
 	for _, d := range wanted {
 		if span := d.intersect(batch); span.Len() > 0 {
@@ -268,6 +325,7 @@ func (c *collector) cut(batch []byte, info *recordbatch.Info, span Span) (_ []by
 		}
 	}
 
+	leavesRecords := c.lastWantedEnd(span.End) < span.End
 	isWhole := !info.HasGaps() && len(due) == 0 && c.take(span, &sent)
 	switch {
 	case info.Compression == 0, isWhole && !c.src.AlwaysInflate:
@@ -278,6 +336,10 @@ func (c *collector) cut(batch []byte, info *recordbatch.Info, span Span) (_ []by
 	}
 	if err != nil || isWhole {
 		return batch, sent, err
+	}
+
+	if leavesRecords && c.src.Cache != nil && !c.isFromCache {
+		c.src.Cache.Add(batch)
 	}
 
 	batch, err = recordbatch.Filter(batch, func(r recordbatch.KeyedRecord) bool {

@@ -39,7 +39,8 @@
 //
 // A fetch has three steps, so that the replica never waits for a read: Reserve sets offsets aside,
 // Collect reads them on the request's goroutine, and Settle locks the records that were found.
-// Settle also stores the due times of the records that Collect found to have a DelayHeader.
+// Settle also stores the due times of the records that Collect found to have a DelayHeader. With a
+// BatchCache, only the first fetch from a batch processes all of its records.
 //
 // # Retention
 //

@@ -90,6 +90,19 @@ func (l *LeaderPartition) readForQueue(
 	}
 }
 
+func (l queueLogs) Summary(ctx context.Context, h *dispatch.ReplicaHandle) (s partition.Summary, err error) {
+	r, err := (&LeaderPartition{reader: l.reader, replica: h}).newCursor(ctx)
+	if err != nil {
+		return s, err
+	}
+
+	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+		s, err = partition.LoadSummary(v, prefix)
+		return err
+	})
+	return s, err
+}
+
 func (l queueLogs) ShouldEndRead(began time.Time) bool { return l.reader.shouldEndRead(began) }
 
 func (l queueLogs) Inflate(ctx context.Context, batch []byte) ([]byte, error) {

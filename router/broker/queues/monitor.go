@@ -169,7 +169,7 @@ func (s *Service) Run(ctx context.Context) {
 		case <-ticker.C:
 		}
 
-		s.inflated.clear()
+		s.batches.removeIdle()
 		s.removeUnused()
 		for t, p := range s.ledPartitions {
 			m.startDescribe(ctx, t, p)

@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
@@ -15,13 +14,20 @@ import (
 )
 
 // collect reads the wanted records from a local replica. It returns only the first ones if
-// they exceed bytesMax or the disk is slow. It sets the functions of src.
+// they exceed bytesMax or the disk is slow. It sets the functions and the cache of src.
 func (s *Service) collect(
 	ctx context.Context, h *dispatch.ReplicaHandle, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
 ) (share.Collected, error) {
 	if queuecontrol.IsTrackingQueue(t.group.GetName()) {
 		src.NowMillis = 0 // a dead letter is never delayed
 	}
+
+	cache := &cachedReads{
+		cache:       s.batches,
+		key:         batchCacheKey{h.Group, t.subscription.ID, t.subscription.Settings.ReadCommitted},
+		loadSummary: func() (partition.Summary, error) { return s.logs.Summary(ctx, h) },
+	}
+	src.Cache = cache
 
 	release := func() {}
 	defer func() { release() }()
@@ -40,12 +46,12 @@ func (s *Service) collect(
 			return nil, from, nil // the truncation has removed and counted the offset
 		}
 
+		cache.revision = c.Compaction.Revision
 		hasBatches = hasBatches || len(c.Batches) > 0
 		return c.Batches, c.Next, err
 	}
 
-	inflate := func(batch []byte) ([]byte, error) { return s.logs.Inflate(ctx, batch) }
-	src.Inflate = func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, inflate) }
+	src.Inflate = func(batch []byte) ([]byte, error) { return s.logs.Inflate(ctx, batch) }
 	return share.Collect(src, wanted, bytesMax)
 }
 
@@ -59,55 +65,4 @@ func decodeAll(batches [][]byte) (all []recordbatch.Record, err error) {
 		all = append(all, records...)
 	}
 	return all, nil
-}
-
-const inflatedCacheBytesMax = 32 << 20
-
-// inflatedCache keeps the last decompressed batch of each partition, because workers that take one
-// record at a time need the same batch many times. The monitor clears it.
-type inflatedCache struct {
-	mu      sync.Mutex
-	batches map[raftcore.GroupID]inflatedBatch
-	bytes   int
-}
-
-type inflatedBatch struct {
-	header [recordbatch.HeaderBytes]byte // of the compressed batch, with its offset and checksum
-	data   []byte
-}
-
-func (c *inflatedCache) get(g raftcore.GroupID, batch []byte, inflate func([]byte) ([]byte, error)) ([]byte, error) {
-	c.mu.Lock()
-	cached := c.batches[g]
-	c.mu.Unlock()
-
-	header := [recordbatch.HeaderBytes]byte(batch)
-	if cached.header == header {
-		return cached.data, nil
-	}
-
-	data, err := inflate(batch)
-	if err != nil {
-		return nil, err
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.batches == nil {
-		c.batches = map[raftcore.GroupID]inflatedBatch{}
-	}
-	if total := c.bytes - cap(c.batches[g].data) + cap(data); total <= inflatedCacheBytesMax {
-		c.bytes = total
-		c.batches[g] = inflatedBatch{header, data}
-	}
-	return data, nil
-}
-
-func (c *inflatedCache) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.batches = nil
-	c.bytes = 0
 }

@@ -28,6 +28,8 @@ type Logs interface {
 	Read(
 		ctx context.Context, h *dispatch.ReplicaHandle, from raftcore.Offset, bytesMax int, committedOnly bool,
 	) (c partition.Chunk, release func(), err error)
+	// Summary returns the state of the partition that a Read would find now.
+	Summary(ctx context.Context, h *dispatch.ReplicaHandle) (partition.Summary, error)
 	// ShouldEndRead reports whether a fetch that has been reading since the given time should respond.
 	ShouldEndRead(began time.Time) bool
 	// Inflate decompresses a batch, within the node's limit on concurrent decompressions.
@@ -45,7 +47,7 @@ type Service struct {
 
 	lastOwner   atomic.Uint64
 	remotePeeks atomic.Int64
-	inflated    inflatedCache
+	batches     *batchCache
 	readSlots   *semaphore.Weighted
 
 	mu     sync.Mutex
@@ -57,6 +59,7 @@ func New(d *request.Deps, logs Logs) *Service {
 	return &Service{
 		deps:      d,
 		logs:      logs,
+		batches:   newBatchCache(d.Config.ResponseBufferBytesMax),
 		readSlots: newReadSlots(d.Config.ResponseBufferBytesMax),
 		queues:    map[string]*localQueue{},
 	}
