@@ -4,9 +4,10 @@
 
 .PHONY: bench test-bench
 
-NEEDS_KAFKA := $(filter kafka speed startup tenants,$(CASE))
+NEEDS_KAFKA := $(filter admin kafka speed startup tenants,$(CASE))
 bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
+	$(if $(filter admin,$(CASE)),@test/tools/need kcat=kcat)
 	@go build -o bin/bench ./test/bench
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
 

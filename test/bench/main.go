@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/multiraftd/multiraftd/test/bench/internal/admin"
 	"github.com/multiraftd/multiraftd/test/bench/internal/cost"
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
 	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
@@ -40,6 +41,7 @@ var cases = []struct {
 	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 10 minutes)"},
 	{"delays", uptime.RunDelays, "holds five million delayed jobs on nodes of 256 MiB (root; 10 minutes)"},
 	{"tenants", tenants.Run, "a steady tenant beside careless ones, compared with Kafka (14 minutes)"},
+	{"admin", admin.Run, "every request and command at two sizes, compared with Kafka (7 minutes; -short for 1)"},
 }
 
 func main() {

@@ -65,7 +65,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "google.golang.org/grpc/...",
 		allowedImporters: "proto/... transport/... router router/grpcapi router/outgoing node/... client/... cmd/... " +
-			"test/chaos/flood test/compat/appender test/testkit/nodes",
+			"test/bench/internal/admin test/chaos/flood test/compat/appender test/testkit/nodes",
 		reason: "the core and the actors know nothing of RPC",
 	},
 }

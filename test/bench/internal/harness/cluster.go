@@ -37,6 +37,9 @@ type Config struct {
 	Flags  []string // additional flags for `multiraftd start`
 	Env    []string // additional environment variables of multiraftd, each as name=value
 
+	// MrctlFlags are passed to every mrctl command, for a login.
+	MrctlFlags []string
+
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool
 
@@ -124,12 +127,13 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	}
 
 	nodes := localcluster.Config{
-		Bin:       config.BinDir,
-		Dir:       c.dir,
-		Nodes:     config.Servers,
-		Flags:     config.Flags,
-		NodeFlags: nodeFlags,
-		Env:       config.Env,
+		Bin:        config.BinDir,
+		Dir:        c.dir,
+		Nodes:      config.Servers,
+		Flags:      config.Flags,
+		NodeFlags:  nodeFlags,
+		Env:        config.Env,
+		MrctlFlags: config.MrctlFlags,
 	}
 	if config.TLS {
 		c.addTLSFlags(&nodes)

@@ -48,7 +48,7 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 }
 
 func (c *Cluster) addTLSFlags(nodes *localcluster.Config) {
-	nodes.MrctlFlags = []string{"--tls-ca", c.CAFile}
+	nodes.MrctlFlags = slices.Concat(nodes.MrctlFlags, []string{"--tls-ca", c.CAFile})
 	// Make the nodes trust the test CA when they connect to each other's client addresses. The flag
 	// --client-tls-ca would do that, but it would also require client certificates. SSL_CERT_FILE
 	// replaces the system's CAs instead.
