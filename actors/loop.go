@@ -141,6 +141,7 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 			return answered
 		}
 
+		r.publishTerm() // before any message or vote of a new term can leave the node
 		r.cfg.Counters.Readies.Add(1)
 		if eff.LeaderChanged && r.cfg.Tracing.Tracer != nil {
 			r.traces.updateElectionTrace(&eff)

@@ -80,15 +80,31 @@ func (r *readIndexQueue) confirmReadBatches(states []raftcore.ReadState) {
 	}
 }
 
-// SummaryReply is an EndOffsetReply that receives all of the partition's offsets (a
-// partition.Summary). After a successful read, the replica calls OnPartitionSummary instead of
-// OnEndOffset.
+// SummaryReply is an EndOffsetReply that also receives the last stable offset and the clean end. After
+// a successful read, OnPartitionSummary is called instead of OnEndOffset. It may use only the
+// summary's LogStart, LastStable, HighWatermark and CleanEnd.
 //
 // The published Status is no substitute for the summary, because it is updated only after the
 // reply.
 type SummaryReply interface {
 	EndOffsetReply
 	OnPartitionSummary(s partition.Summary, term uint64)
+}
+
+func completeRead(reply EndOffsetReply, s *partition.Summary, term uint64) {
+	if c, ok := reply.(SummaryReply); ok {
+		c.OnPartitionSummary(*s, term)
+		return
+	}
+	reply.OnEndOffset(s.LogStart, s.HighWatermark, term, nil)
+}
+
+// Complete replies with the offsets in a quiesced leader's status, without involving the replica. The
+// caller must have confirmed the leadership with a majority (invariant 79).
+func (m *ReadEndOffset) Complete(leader *Status) {
+	s := partition.Summary{LogStart: leader.LogStart, LastStable: leader.LastStable, HighWatermark: leader.HighWatermark}
+	s.CleanEnd = leader.CleanEnd
+	completeRead(m.Reply, &s, leader.Term)
 }
 
 // completeAppliedReads replies to the linearizable reads that are ready. A read is ready once a
@@ -101,11 +117,7 @@ func (r *readIndexQueue) completeAppliedReads() {
 		}
 
 		for _, reply := range round.replies {
-			if c, ok := reply.(SummaryReply); ok {
-				c.OnPartitionSummary(s, r.leaderTerm)
-				continue
-			}
-			reply.OnEndOffset(s.LogStart, s.HighWatermark, r.leaderTerm, nil)
+			completeRead(reply, &s, r.leaderTerm)
 		}
 
 		return true

@@ -148,6 +148,7 @@ func (r *Replica) start(ctx actor.Context) {
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 
+	r.publishTerm()
 	r.publishStatus()
 	if r.cfg.OnApplied != nil {
 		r.cfg.OnApplied(r.stateMachine)

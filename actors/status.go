@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -138,8 +139,11 @@ type PublishedStatus struct {
 	// Changes, if set, records the Raft group's ID whenever the replica's status summary (StatusSummary)
 	// changes.
 	Changes *Changes
+	// LeaderChanged, if set, is signaled whenever Status.Leader changes.
+	LeaderChanged *async.Signal
 
 	latestStatus atomic.Pointer[Status]
+	term         atomic.Uint64 // see CurrentTerm
 	mailbox      atomic.Pointer[batchingMailbox]
 	watches      watchList
 	shareWatches watchList // only its list of watches is used
@@ -176,9 +180,22 @@ func (b *PublishedStatus) Waiting() int {
 // Load returns the latest Status, or nil before the replica has opened.
 func (b *PublishedStatus) Load() *Status { return b.latestStatus.Load() }
 
+// CurrentTerm returns the replica's term, or 0 if the replica is not running. Unlike Status.Term, it
+// is never below the term of a message that the replica has sent (invariant 78).
+func (b *PublishedStatus) CurrentTerm() uint64 {
+	if s := b.Load(); s == nil || s.Failure != "" || b.Stopped() {
+		return 0
+	}
+	return b.term.Load()
+}
+
 func (b *PublishedStatus) publish(s *Status) {
 	before := b.latestStatus.Swap(s)
 	b.Changes.recordIfSummaryChanged(before, s)
+	if b.LeaderChanged != nil && (before == nil || before.Leader != s.Leader) {
+		b.LeaderChanged.Notify()
+	}
+
 	b.watches.notifyIfLeadershipChanged(before, s)
 	b.shareWatches.notifyIfLeadershipChanged(before, s)
 }
@@ -201,6 +218,9 @@ func (b *PublishedStatus) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raft
 	s.InSync = false
 	b.publish(&s)
 }
+
+// publishTerm updates the result of PublishedStatus.CurrentTerm.
+func (r *Replica) publishTerm() { r.cfg.Status.term.Store(r.raftCore.Status().Term) }
 
 // publishStatus stores the replica's current Status in its PublishedStatus, if it has changed.
 func (r *Replica) publishStatus() {

@@ -230,6 +230,9 @@ const (
 	// FeatureSpilledRanges keeps most of a queue's unfinished and dead ranges only in the store. An earlier
 	// build would take them for finished.
 	FeatureSpilledRanges = Feature(Version12)
+	// FeatureTermQueries lets a quiesced leader confirm its leadership without waking its Raft group. An
+	// earlier build would not respond to the query.
+	FeatureTermQueries = Feature(Version12)
 )
 
 // Version returns the cluster version that introduced f.

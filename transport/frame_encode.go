@@ -57,7 +57,8 @@ func hasRareField(f *raftv1.Frame) bool {
 		}
 	}
 	for _, c := range f.GetControls() {
-		if len(c.GetOutOfSyncNodes()) > 0 || c.GetAclsUnconfirmed() || c.GetTransferReason() != 0 {
+		if len(c.GetOutOfSyncNodes()) > 0 || c.GetAclsUnconfirmed() || c.GetTransferReason() != 0 ||
+			termQueryListLength(c) > 0 {
 			return true
 		}
 	}

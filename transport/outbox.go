@@ -272,11 +272,12 @@ func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if o.controlMessages.len() >= o.limits.ControlMessagesMax && !o.controlMessages.has(key) {
 		return QueueFull
 	}
-	if _, replaced := o.controlMessages.put(key, c); replaced {
+
+	o.queuedBytes += estimateControlBytes(c)
+	if older, replaced := o.controlMessages.put(key, c); replaced {
+		o.queuedBytes -= estimateControlBytes(older)
 		return Coalesced
 	}
-
-	o.queuedBytes += controlMessageBytes
 	return Queued
 }
 
@@ -331,8 +332,9 @@ func (o *Outbox) fillFrame(f *raftv1.Frame, maxBytes int) {
 	}
 
 	for o.controlMessages.len() > 0 && (left > 0 || len(f.Controls) == 0) {
-		f.Controls = append(f.Controls, o.controlMessages.pop())
-		left -= o.subtractQueuedBytes(controlMessageBytes)
+		c := o.controlMessages.pop()
+		f.Controls = append(f.Controls, c)
+		left -= o.subtractQueuedBytes(estimateControlBytes(c))
 	}
 
 	if o.nodeReport != nil {

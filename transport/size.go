@@ -36,6 +36,16 @@ func estimateConfStateBytes(c *raftv1.ConfState) int {
 	return confStateListFieldCount*lengthPrefixBytes + varintFieldBytes*ids
 }
 
+// estimateControlBytes is like estimateEnvelopeBytes, for a control message.
+func estimateControlBytes(c *raftv1.Control) int {
+	return controlMessageBytes + varintFieldBytes*termQueryListLength(c)
+}
+
+// termQueryListLength counts the IDs and terms in a KIND_ASK_TERMS or KIND_TERMS message.
+func termQueryListLength(c *raftv1.Control) int {
+	return len(c.GetGroupIds()) + len(c.GetReplicaIds()) + len(c.GetTerms())
+}
+
 func estimateHeartbeatBytes(e *raftv1.Envelope) int {
 	return heartbeatOverheadBytes + len(e.GetContext())
 }

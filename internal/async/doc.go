@@ -1,3 +1,3 @@
 // Package async has the helpers for goroutines that several packages need: a sleep that ends with its
-// context, and loops that run in a bounded number of goroutines.
+// context, a signal for any number of waiters, and loops that run in a bounded number of goroutines.
 package async

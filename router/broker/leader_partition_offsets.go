@@ -25,9 +25,6 @@ const (
 	// the work. The limit cannot be much shorter: librdkafka retries only twice, and would give up
 	// before the index is complete.
 	timeIndexBuildTimeout = 5 * time.Second
-	// entryAppliedPollInterval is how often proposeAndAwaitStored checks whether its entry has been
-	// applied to the store. That normally takes a single store write.
-	entryAppliedPollInterval = time.Millisecond
 )
 
 // timeIndexSemaphore allows only one partition in the process at a time to build the time index for
@@ -49,6 +46,9 @@ func (l *LeaderPartition) newLinearizableCursor(ctx context.Context) (*readCurso
 	if l.linearizableBounds.Err != nil {
 		return nil, l.linearizableBounds.Err
 	}
+	if !l.HasWriteInFlight() {
+		return r, nil
+	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)
 }
 
@@ -59,12 +59,10 @@ func (l *LeaderPartition) LogStart() raftcore.Offset { return l.replica.Status.L
 // CurrentOffsets returns the partition's offsets, including every append that was acknowledged
 // before the call.
 func (l *LeaderPartition) CurrentOffsets(ctx context.Context) (Offsets, error) {
-	r, err := l.newLinearizableCursor(ctx)
-	if err != nil {
+	if _, err := l.newLinearizableCursor(ctx); err != nil {
 		return Offsets{}, request.ClientError(l.reader.deps.Backend, err)
 	}
-	b, err := r.localLogBounds()
-	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, request.ClientError(l.reader.deps.Backend, err)
+	return l.Offsets(ctx)
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
@@ -164,10 +162,13 @@ func (l *LeaderPartition) proposeAndAwaitStored(
 		return raftcore.Outcome{}, request.RejectedProposal(res.Outcome)
 	}
 
-	look := time.NewTicker(entryAppliedPollInterval)
-	defer look.Stop()
+	changed := make(changeWatcher, 1)
+	watch := &actors.Watch{Watcher: changed}
+	defer l.replica.Status.Unwatch(watch)
 
 	for {
+		l.replica.Status.Watch(watch)
+
 		var state store.State
 		if err := r.withStoreView(func(v store.View, _ []byte, generation uint64) (err error) {
 			state, err = store.LoadAppliedState(v, l.replica.Group, generation)
@@ -175,12 +176,25 @@ func (l *LeaderPartition) proposeAndAwaitStored(
 		}); err != nil || state.AppliedIndex >= res.EntryPosition.Index {
 			return res.Outcome, err
 		}
+		if l.replica.Status.Stopped() {
+			return raftcore.Outcome{}, actors.ErrStopped
+		}
 
 		select {
-		case <-look.C:
+		case <-changed:
 		case <-ctx.Done():
 			return raftcore.Outcome{}, ctx.Err()
 		}
+	}
+}
+
+// changeWatcher is an actors.Watcher that wakes one goroutine. It needs a capacity of 1.
+type changeWatcher chan struct{}
+
+func (w changeWatcher) ReplicaChanged(bool) {
+	select {
+	case w <- struct{}{}:
+	default: // the goroutine will wake already
 	}
 }
 

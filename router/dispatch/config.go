@@ -117,6 +117,7 @@ type Limits struct {
 	FailedPerReportMax  int // limit on the failed replicas in one status report; default 1000
 	DeletedPerReportMax int // limit on the deleted replicas in one status report; default 1000
 	LeadsToldMax        int // limit on new leaderships per announcement to peers; default 2000
+	GroupsPerQueryMax   int // limit on the Raft groups in one query for a peer's terms; default 1024
 }
 
 func (l Limits) withDefaults() Limits {
@@ -128,6 +129,7 @@ func (l Limits) withDefaults() Limits {
 		FailedPerReportMax:  cmp.Or(l.FailedPerReportMax, failedReplicasPerReportMax),
 		DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedReplicasPerReportMax),
 		LeadsToldMax:        cmp.Or(l.LeadsToldMax, newLeaderAnnouncementsMax),
+		GroupsPerQueryMax:   cmp.Or(l.GroupsPerQueryMax, groupsPerTermQueryMax),
 	}
 }
 

@@ -129,9 +129,14 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 		r.metadataChecker.serveAppliedIndexQuery(ctx, from, c.GetQuestion())
 	case raftv1.Control_KIND_METADATA:
 		r.metadataChecker.handleResponse(c)
+	case raftv1.Control_KIND_ASK_TERMS:
+		r.quiescedReader.serveQuery(from, c)
+	case raftv1.Control_KIND_TERMS:
+		r.quiescedReader.handleResponse(ctx, from, c)
 	case raftv1.Control_KIND_LEADS:
 		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta,
 			announcedNodesOutsideISR(c)...)
+		r.cfg.Tables.changed.Notify()
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
 			r.forwardLeaderTransfer(ctx, &controller.LeaderTransferRequest{

@@ -30,8 +30,13 @@ func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 		if p, ok := it.Msg.(*actors.Propose); ok && p.MailboxSpan != nil {
 			r.startMailboxSpan(p)
 		}
+		if read, ok := it.Msg.(*actors.ReadEndOffset); ok && r.quiescedReader.tryServe(h, read) {
+			continue
+		}
 		ctx.Send(h.PID, it.Msg)
 	}
+
+	r.quiescedReader.sendQueries()
 }
 
 // framePart holds one replica's messages from a frame. The arrays back the message lists as long as

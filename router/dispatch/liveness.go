@@ -207,6 +207,7 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 
 	r.liveness.warnOnClockSkew()
 	r.metadataChecker.tick(ctx)
+	r.quiescedReader.tick(ctx)
 	r.replicaThrottler.startNextReplicas(ctx)
 	r.replicaThrottler.sendQueuedLivenessNotices(ctx)
 	r.refreshDiskFullStatus()

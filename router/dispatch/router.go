@@ -24,6 +24,7 @@ type Router struct {
 	statusReporter   statusReporter
 	metadataChecker  metadataFreshnessChecker
 	leaderAnnouncer  leaderAnnouncer
+	quiescedReader   quiescedReader
 
 	stopping      bool   // the Router's child actors are being stopped
 	messageLosses uint64 // the latest result of Config.MessageLosses
@@ -60,6 +61,7 @@ func newRouter(cfg Config) *Router {
 
 	r.statusReporter = statusReporter{routerState: &r.routerState, liveness: &r.liveness}
 	r.metadataChecker = newMetadataFreshnessChecker(&r.routerState, &r.liveness)
+	r.quiescedReader = newQuiescedReader(&r.routerState)
 	r.leaderAnnouncer = leaderAnnouncer{
 		routerState: &r.routerState,
 		liveness:    &r.liveness,
@@ -145,6 +147,7 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.start(ctx)
 	case *actor.Stopping:
 		r.stopping = true
+		r.quiescedReader.failReads()
 	}
 }
 

@@ -83,11 +83,13 @@ func (r *routerState) publishRoutingTable() {
 	r.publishSmallestMemory()
 	r.cfg.Tables.routingTable.Store(&Table{
 		capacity:        &r.cfg.Tables.capacity,
+		changed:         &r.cfg.Tables.changed,
 		localReplicaSet: r.publishedReplicas,
 		Full:            slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)),
 		Meta:            r.meta,
 		Deleted:         r.unconfirmedDeletions(),
 	})
+	r.cfg.Tables.changed.Notify()
 }
 
 // isTopicPermanentlyDeleted reports whether, according to the local metadata, the topic existed and

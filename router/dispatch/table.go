@@ -8,6 +8,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -74,11 +75,16 @@ type Table struct {
 	Deleted []metadata.Removal
 
 	capacity *capacity.Node // nil unless a Router has published the table
+	changed  *async.Signal
 }
+
+// NextChange returns a channel that is closed when the Router next publishes a table, or when the node
+// learns of a new leader. Call it before reading the state to wait for, from the latest table.
+func (t *Table) NextChange() <-chan struct{} { return t.changed.Next() }
 
 // NewTable returns a routing table that no Router has published, for a fake of Core.
 func NewTable(meta *metadata.State, replicas ...*ReplicaHandle) *Table {
-	t := &Table{Meta: meta}
+	t := &Table{Meta: meta, changed: new(async.Signal)}
 	t.replicasByGroup = make(map[raftcore.GroupID]*ReplicaHandle, len(replicas))
 	for _, h := range replicas {
 		t.replicasByGroup[h.Group] = h
@@ -116,12 +122,13 @@ type Tables struct {
 	Leaders Leaders
 
 	capacity capacity.Node
+	changed  async.Signal // see Table.NextChange
 }
 
 // NewTables returns a Tables with an empty routing table.
 func NewTables() *Tables {
 	t := &Tables{}
-	t.routingTable.Store(&Table{Meta: metadata.EmptyState()})
+	t.routingTable.Store(&Table{Meta: metadata.EmptyState(), changed: &t.changed})
 	return t
 }
 

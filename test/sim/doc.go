@@ -78,6 +78,8 @@
 //	                     behind, and never reports an offset as out of range
 //	replacement.go       a replaced node is emptied, and removed only afterward
 //	latency.go           neither an acknowledgement nor a reader waits for a tick
+//	quiesced_reads.go    a read of the end offset wakes no Raft group, a deposed leader never
+//	                     returns an old offset, and a term is published before it is sent
 //	cut_link.go          with ACLs and one cut link, every partition acknowledges writes within 10 s
 //	scripted_faults.go   an isolated coordinator sends no assignment; also builds rare states for
 //	                     the other checks

@@ -105,5 +105,6 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.peerSendDelayMillis, 1, 30)
 	lower(&l.nodeLimits.LeadsToldMax, 1, 2)
 	lower(&l.catchUpWindowBytes, 4000, 16_000)
+	lower(&l.nodeLimits.GroupsPerQueryMax, 1, 2)
 	return l
 }

@@ -496,6 +496,7 @@ func (s invariantCheckingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) 
 		s.node.sim.transactions.sendMessage(s.node, uint64(to), env)
 	} else if s.node.stillRunning(s.incarnation) {
 		s.node.durabilityChecker.checkFsyncedBeforeResponse(env)
+		s.node.checkTermPublished(env)
 		s.node.disk.checkCampaignTiming(env)
 		s.node.disk.checkStalledLeader(env)
 		s.node.sim.wrongClockFault.checkEntryTimestamps(s.node, env)

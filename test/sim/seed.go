@@ -37,6 +37,7 @@ var extraScenarios = []extraScenario{
 	}, hasOwnHash: true, mutationPrefix: "sealed-"},
 	{isSelected: seedRunsScriptedFaultScenario, run: runScriptedFaultScenario},
 	{isSelected: seedRunsCutLinkScenario, run: runCutLinkScenario, mutationPrefix: "link-"},
+	{isSelected: func(uint64) bool { return true }, run: runQuiescedReadScenario, mutationPrefix: "quiesced-read-"},
 }
 
 // runSeed runs the standard scenario and the seed's extra scenarios, up to the first violation.

@@ -293,6 +293,11 @@ const (
 	// The leader of Control.term has begun a leadership transfer for Control.transfer_reason. The
 	// reason is 0 once the transfer has failed. Since cluster version 11.
 	Control_KIND_TRANSFERRING Control_Kind = 65
+	// Requests the current terms of the receiver's replicas of Control.group_ids, so that quiesced
+	// leaders can confirm their leadership. It wakes no replica. Since cluster version 12.
+	Control_KIND_ASK_TERMS Control_Kind = 66
+	// Response to KIND_ASK_TERMS, with Control.replica_ids and Control.terms.
+	Control_KIND_TERMS Control_Kind = 67
 )
 
 // Enum value maps for Control_Kind.
@@ -314,6 +319,8 @@ var (
 		63: "KIND_BEHIND",
 		64: "KIND_COMMIT_WANTED",
 		65: "KIND_TRANSFERRING",
+		66: "KIND_ASK_TERMS",
+		67: "KIND_TERMS",
 	}
 	Control_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -332,6 +339,8 @@ var (
 		"KIND_BEHIND":         63,
 		"KIND_COMMIT_WANTED":  64,
 		"KIND_TRANSFERRING":   65,
+		"KIND_ASK_TERMS":      66,
+		"KIND_TERMS":          67,
 	}
 )
 
@@ -3067,7 +3076,8 @@ type Control struct {
 	Commit uint64 `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`
 	// The sender's clock in Unix milliseconds, for KIND_ALIVE and KIND_STOPPING. 0 if not reported.
 	TimeMs int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// Request number chosen by the requesting node, for KIND_ASK_METADATA and KIND_METADATA.
+	// Request number chosen by the requesting node, for KIND_ASK_METADATA, KIND_ASK_TERMS and their
+	// responses.
 	Question uint64 `protobuf:"varint,60,opt,name=question,proto3" json:"question,omitempty"`
 	// Always true, because release 0.6.0 sends KIND_ASK_METADATA only to such nodes. Set in KIND_ALIVE and
 	// KIND_STOPPING.
@@ -3082,8 +3092,14 @@ type Control struct {
 	AclsUnconfirmed bool `protobuf:"varint,71,opt,name=acls_unconfirmed,json=aclsUnconfirmed,proto3" json:"acls_unconfirmed,omitempty"`
 	// A number from package raftcore/leadership, for KIND_TRANSFER and KIND_TRANSFERRING.
 	TransferReason uint32 `protobuf:"varint,72,opt,name=transfer_reason,json=transferReason,proto3" json:"transfer_reason,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The Raft groups, for KIND_ASK_TERMS.
+	GroupIds []uint64 `protobuf:"varint,73,rep,packed,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	// The sender's replica of each requested Raft group, for KIND_TERMS. 0 if it has none.
+	ReplicaIds []uint64 `protobuf:"varint,74,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
+	// The term of each of those replicas, for KIND_TERMS. 0 if the replica is not running.
+	Terms         []uint64 `protobuf:"varint,75,rep,packed,name=terms,proto3" json:"terms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Control) Reset() {
@@ -3198,6 +3214,27 @@ func (x *Control) GetTransferReason() uint32 {
 		return x.TransferReason
 	}
 	return 0
+}
+
+func (x *Control) GetGroupIds() []uint64 {
+	if x != nil {
+		return x.GroupIds
+	}
+	return nil
+}
+
+func (x *Control) GetReplicaIds() []uint64 {
+	if x != nil {
+		return x.ReplicaIds
+	}
+	return nil
+}
+
+func (x *Control) GetTerms() []uint64 {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
 }
 
 // TraceContext links one entry of one envelope to a sampled trace.
@@ -3650,7 +3687,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\x91\x06\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\x89\a\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -3664,7 +3701,11 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\x12)\n" +
 	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\x12)\n" +
 	"\x10acls_unconfirmed\x18G \x01(\bR\x0faclsUnconfirmed\x12'\n" +
-	"\x0ftransfer_reason\x18H \x01(\rR\x0etransferReason\"\xc9\x02\n" +
+	"\x0ftransfer_reason\x18H \x01(\rR\x0etransferReason\x12\x1b\n" +
+	"\tgroup_ids\x18I \x03(\x04R\bgroupIds\x12\x1f\n" +
+	"\vreplica_ids\x18J \x03(\x04R\n" +
+	"replicaIds\x12\x14\n" +
+	"\x05terms\x18K \x03(\x04R\x05terms\"\xed\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -3683,7 +3724,10 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"KIND_LEADS\x10>\x12\x0f\n" +
 	"\vKIND_BEHIND\x10?\x12\x16\n" +
 	"\x12KIND_COMMIT_WANTED\x10@\x12\x15\n" +
-	"\x11KIND_TRANSFERRING\x10AB\x18\n" +
+	"\x11KIND_TRANSFERRING\x10A\x12\x12\n" +
+	"\x0eKIND_ASK_TERMS\x10B\x12\x0e\n" +
+	"\n" +
+	"KIND_TERMS\x10CB\x18\n" +
 	"\x16_compaction_room_bytes\"a\n" +
 	"\fTraceContext\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x14\n" +
