@@ -98,7 +98,7 @@ func eraseDelaysOf(meta *metadata.State, n raftcore.NodeID, deadline time.Durati
 		}
 	}
 
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		addTopic(t)
 	}
 	for _, deleted := range meta.Deleted() {

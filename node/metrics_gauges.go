@@ -271,7 +271,7 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Nodes())) })},
 	{"topics", "Topics in the cluster, according to this node's copy of the metadata.",
-		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Topics())) })},
+		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.routingTable.Meta.TopicCount()) })},
 
 	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
 		return float64(len(s.replicas))

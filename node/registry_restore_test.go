@@ -51,14 +51,14 @@ func (f *registryFixture) restore(o backup.RestoreOptions) {
 // wantRefusal also checks that the restore creates no topic.
 func (f *registryFixture) wantRefusal(o backup.RestoreOptions, problem string) {
 	f.t.Helper()
-	before := len(f.Nodes[1].core.Table().Meta.Topics())
+	before := f.Nodes[1].core.Table().Meta.TopicCount()
 	_, err := backup.Restore(f.t.Context(), f.admin, o)
 	text := fmt.Sprint(err)
 	isExplained := strings.Contains(text, problem) && strings.Contains(text, "--no-schemas")
 	if !errors.Is(err, backup.ErrRefused) || !isExplained {
 		f.t.Errorf("Restore(%+v) = %v, want a refusal with %q that names --no-schemas", o, err, problem)
 	}
-	if after := len(f.Nodes[1].core.Table().Meta.Topics()); after != before {
+	if after := f.Nodes[1].core.Table().Meta.TopicCount(); after != before {
 		f.t.Errorf("the refused restore has created %d topics", after-before)
 	}
 }

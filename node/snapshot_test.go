@@ -431,7 +431,7 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 
 		a.startNodes(3)
 		testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
-			return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
+			return a.Nodes[3].core.Table().Meta.TopicCount() == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
 		})
 		if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
 			t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
@@ -441,7 +441,7 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 		a.stopNode(3)
 		a.startNodes(3)
 		must(t, a.Nodes[3].Ready(a.ctx))
-		if n := len(a.Nodes[3].core.Table().Meta.Topics()); n != 24 {
+		if n := a.Nodes[3].core.Table().Meta.TopicCount(); n != 24 {
 			t.Fatalf("node 3 has %d topics after a restart, want 24", n)
 		}
 	})

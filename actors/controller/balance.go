@@ -117,7 +117,7 @@ func (l *leaderPlanner) findReplicasBeingMovedAway() {
 // topicsForLeadership omits the Raft groups that have no leader.
 func (l *leaderPlanner) topicsForLeadership() []leadership.Topic {
 	c, meta := l.controller, l.clusterMetadata
-	topics := make([]leadership.Topic, 0, len(meta.Topics())+1)
+	topics := make([]leadership.Topic, 0, meta.TopicCount()+1)
 	// The topics share these two arrays, which saves an allocation for each partition.
 	groups := make([]leadership.Group, 0, len(c.leaderReports))
 	successors := make([]raftcore.NodeID, 0, 2*len(c.leaderReports))

@@ -44,7 +44,7 @@ func TestCoordinatorGrowsAndShrinks(t *testing.T) {
 		t.Errorf("metadata voters = %v, want five", r.metadataVoters)
 	}
 
-	r.setReplicationFactor(r.metadataStateMachine.State().Topics()[0].GetTopicId(), 3)
+	r.setReplicationFactor(slices.Collect(r.metadataStateMachine.State().Topics())[0].GetTopicId(), 3)
 	r.wantRackTolerantReplicas(g, 3)
 }
 

@@ -34,10 +34,10 @@ func (g *Groups) All() []string {
 func (r *Rules) applyingTo(caller Caller) iter.Seq[*principalRules] {
 	return func(yield func(*principalRules) bool) {
 		for _, principals := range [...][]string{
-			{caller.Principal}, r.spellings[caller.Certificate], caller.Groups.All(),
+			{caller.Principal}, r.spellingsOf(caller.Certificate), caller.Groups.All(),
 		} {
 			for _, principal := range principals {
-				if rules := r.byPrincipal[principal]; rules != nil && !yield(rules) {
+				if rules, ok := r.byPrincipal.Get(principal); ok && !yield(rules) {
 					return
 				}
 			}
@@ -45,7 +45,7 @@ func (r *Rules) applyingTo(caller Caller) iter.Seq[*principalRules] {
 
 		if caller.HasUnknownGroups {
 			for _, group := range r.deniedGroups {
-				if !yield(r.byPrincipal[group].denies) {
+				if !yield(r.rulesOf(group).denies) {
 					return
 				}
 			}
@@ -159,7 +159,7 @@ func (r *Rules) AllowsAnything(caller Caller) bool {
 // MayOnlyRead reports whether an ACL lets some principal read one resource, and none certainly lets it
 // read the other from the same hosts. It ignores the exempt principals, and errs toward true.
 func (r *Rules) MayOnlyRead(one, other Resource, exempt []string) (found bool) {
-	for principal, rules := range r.byPrincipal { // the order does not affect the result
+	for principal, rules := range r.byPrincipal.All {
 		if slices.Contains(exempt, principal) {
 			continue
 		}
@@ -177,7 +177,7 @@ func (r Rule) concernsRead() bool { return r.Operation == Read || r.Operation ==
 // extendsTo reports whether all callers that an allow ACL matches may read a resource.
 func (r *Rules) extendsTo(allow Rule, resource Resource) bool {
 	isAllowed, isDenied := false, false
-	for principal, rules := range r.byPrincipal { // the order does not affect the result
+	for principal, rules := range r.byPrincipal.All {
 		if principal != allow.Principal && !rules.isShared && !r.rulesOf(allow.Principal).isShared {
 			continue
 		}

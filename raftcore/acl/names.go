@@ -81,23 +81,31 @@ func (k Kind) String() string { return resourceTypeNames[k] }
 
 // ParseOperation looks up an operation by name. It ignores case, hyphens and underscores, because
 // Kafka tools write both DescribeConfigs and DESCRIBE_CONFIGS.
-func ParseOperation(name string) (Operation, bool) { return lookupByName(operationNames, name) }
+func ParseOperation(name string) (Operation, bool) { return lookupByName(operationsByName, name) }
 
 // ParseResourceType looks up a resource type by name, ignoring case.
-func ParseResourceType(name string) (Kind, bool) { return lookupByName(resourceTypeNames, name) }
+func ParseResourceType(name string) (Kind, bool) { return lookupByName(resourceTypesByName, name) }
 
-func lookupByName[T Operation | Kind](names map[T]string, name string) (T, bool) {
-	for n, known := range names { // order does not matter: names are unique
-		if normalizeName(known) == normalizeName(name) {
-			return n, true
-		}
+func lookupByName[T Operation | Kind](values map[string]T, name string) (T, bool) {
+	value, ok := values[normalizeName(name)]
+	return value, ok
+}
+
+var (
+	separatorRemover    = strings.NewReplacer("-", "", "_", "")
+	operationsByName    = indexByName(operationNames)
+	resourceTypesByName = indexByName(resourceTypeNames)
+)
+
+func indexByName[T Operation | Kind](names map[T]string) map[string]T {
+	values := map[string]T{}
+	for value, name := range names { // order does not matter: names are unique
+		values[normalizeName(name)] = value
 	}
-	return 0, false
+	return values
 }
 
-func normalizeName(name string) string {
-	return strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
-}
+func normalizeName(name string) string { return separatorRemover.Replace(strings.ToLower(name)) }
 
 // operationsByResourceType lists the valid operations for each resource type. An ACL for any other
 // operation would never be checked.

@@ -4,13 +4,17 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/sortedmap"
 )
 
-// Rules is an immutable set of ACLs. The zero value is the empty set.
+// Rules is an immutable set of ACLs. The zero value is the empty set. A change copies only the ACLs of
+// the principals that it affects.
 type Rules struct {
-	byPrincipal map[string]*principalRules
-	// spellings lists, in ascending order, the principals that stand for each distinguished name.
-	spellings map[DistinguishedName][]string
+	byPrincipal sortedmap.Map[string, *principalRules]
+	// spellings lists, in ascending order, the principals that stand for each distinguished name, under
+	// its canonical form.
+	spellings sortedmap.Map[string, []string]
 	// deniedGroups lists, in ascending order, the group principals that have a deny ACL.
 	deniedGroups []string
 	count        int
@@ -28,37 +32,17 @@ type principalRules struct {
 	prefixLengthBitset [(NameBytesMax + 64) / 64]uint64
 }
 
-// New returns the set of the given ACLs, which must be distinct.
-func New(all []Rule) *Rules {
-	byPrincipal := map[string][]Rule{}
-	for _, rule := range all {
-		byPrincipal[rule.Principal] = append(byPrincipal[rule.Principal], rule)
-	}
-
-	r := &Rules{byPrincipal: make(map[string]*principalRules, len(byPrincipal)), count: len(all)}
-	r.spellings = map[DistinguishedName][]string{}
-	// The order does not matter: each principal has its own entry.
-	for principal, rules := range byPrincipal {
-		slices.SortFunc(rules, Rule.compare)
-		r.byPrincipal[principal] = newPrincipalRules(rules)
-		if name, ok := DistinguishedNameOf(principal); ok {
-			r.spellings[name] = withSpelling(r.spellings[name], principal)
-		}
-	}
-
-	r.deniedGroups = slices.DeleteFunc(r.Groups(), func(group string) bool { return !r.isDeniedGroup(group) })
-	return r
-}
-
-func withSpelling(spellings []string, principal string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(spellings), principal))))
-}
+// New returns the set of the given ACLs.
+func New(all []Rule) *Rules { return new(Rules).With(all...) }
 
 // Groups returns the group principals that have ACLs, in ascending order.
-func (r *Rules) Groups() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.byPrincipal)), func(principal string) bool {
-		return !strings.HasPrefix(principal, GroupPrefix)
-	})
+func (r *Rules) Groups() (groups []string) {
+	for principal := range r.byPrincipal.All {
+		if strings.HasPrefix(principal, GroupPrefix) {
+			groups = append(groups, principal)
+		}
+	}
+	return groups
 }
 
 // DeniedGroups returns the group principals that have a deny ACL, in ascending order. The caller must not
@@ -75,14 +59,19 @@ const NameBytesMax = 255
 // Len returns the number of ACLs.
 func (r *Rules) Len() int { return r.count }
 
-// List returns all ACLs, sorted by principal.
-func (r *Rules) List() []Rule {
-	all := make([]Rule, 0, r.count)
-	for _, principal := range slices.Sorted(maps.Keys(r.byPrincipal)) {
-		all = append(all, r.byPrincipal[principal].rules...)
+// All yields all ACLs, sorted by principal.
+func (r *Rules) All(yield func(Rule) bool) {
+	for own := range r.byPrincipal.Values() {
+		for _, rule := range own.rules {
+			if !yield(rule) {
+				return
+			}
+		}
 	}
-	return all
 }
+
+// List returns all ACLs, sorted by principal.
+func (r *Rules) List() []Rule { return slices.AppendSeq(make([]Rule, 0, r.count), r.All) }
 
 // Has reports whether the set contains rule.
 func (r *Rules) Has(rule Rule) bool {
@@ -102,7 +91,7 @@ func (r *Rules) DeniesOf(principal string) []Rule {
 }
 
 func (r *Rules) rulesOf(principal string) *principalRules {
-	if o, ok := r.byPrincipal[principal]; ok {
+	if o, ok := r.byPrincipal.Get(principal); ok {
 		return o
 	}
 	return noRules
@@ -114,62 +103,84 @@ func (o *principalRules) find(rule Rule) (int, bool) {
 	return slices.BinarySearchFunc(o.rules, rule, Rule.compare)
 }
 
-// With returns a new set with rule added. rule must not be in r.
-func (r *Rules) With(rule Rule) *Rules {
-	before := r.rulesOf(rule.Principal)
-	i, _ := before.find(rule)
-	return r.withPrincipalRules(rule.Principal, slices.Insert(slices.Clone(before.rules), i, rule))
-}
+// With returns a set that also has the given ACLs.
+func (r *Rules) With(rules ...Rule) *Rules { return r.withMembership(rules, true) }
 
-// Without returns a new set with rule removed. rule must be in r.
-func (r *Rules) Without(rule Rule) *Rules {
-	before := r.rulesOf(rule.Principal)
-	i, _ := before.find(rule)
-	return r.withPrincipalRules(rule.Principal, slices.Delete(slices.Clone(before.rules), i, i+1))
-}
+// Without returns a set that lacks the given ACLs.
+func (r *Rules) Without(rules ...Rule) *Rules { return r.withMembership(rules, false) }
 
-func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
-	next := &Rules{
-		byPrincipal:  maps.Clone(r.byPrincipal),
-		spellings:    r.spellings,
-		deniedGroups: r.deniedGroups,
-		count:        r.count - len(r.rulesOf(principal).rules) + len(rules),
+func (r *Rules) withMembership(rules []Rule, isMember bool) *Rules {
+	byPrincipal := map[string][]Rule{}
+	for _, rule := range rules {
+		if r.Has(rule) != isMember {
+			byPrincipal[rule.Principal] = append(byPrincipal[rule.Principal], rule)
+		}
 	}
-	if next.byPrincipal == nil {
-		next.byPrincipal = map[string]*principalRules{}
+	if len(byPrincipal) == 0 {
+		return r
 	}
 
-	next.byPrincipal[principal] = newPrincipalRules(rules)
+	next := *r
+	for _, principal := range slices.Sorted(maps.Keys(byPrincipal)) {
+		changed := byPrincipal[principal]
+		slices.SortFunc(changed, Rule.compare)
+		next.setRulesOf(principal, toggleRules(r.Of(principal), slices.Compact(changed)))
+	}
+	return &next
+}
+
+// toggleRules returns the ACLs that are in exactly one of two sorted lists, in order.
+func toggleRules(existing, changed []Rule) []Rule {
+	result := make([]Rule, 0, len(existing)+len(changed))
+	for _, rule := range changed {
+		i, found := slices.BinarySearchFunc(existing, rule, Rule.compare)
+		result = append(result, existing[:i]...)
+		if found {
+			i++
+		} else {
+			result = append(result, rule)
+		}
+		existing = existing[i:]
+	}
+	return append(result, existing...)
+}
+
+// setRulesOf replaces the ACLs of a principal in a set that is not published yet.
+func (r *Rules) setRulesOf(principal string, rules []Rule) {
+	before := r.Of(principal)
+	r.count += len(rules) - len(before)
 	if len(rules) == 0 {
-		delete(next.byPrincipal, principal)
-	}
-	if name, ok := DistinguishedNameOf(principal); ok {
-		next.updateSpellings(name, principal)
+		r.byPrincipal = r.byPrincipal.Without(principal)
+	} else {
+		r.byPrincipal = r.byPrincipal.With(principal, newPrincipalRules(rules))
 	}
 
-	switch i, wasDenied := slices.BinarySearch(r.deniedGroups, principal); {
-	case wasDenied == next.isDeniedGroup(principal):
-	case wasDenied:
-		next.deniedGroups = slices.Concat(r.deniedGroups[:i], r.deniedGroups[i+1:])
-	default:
-		next.deniedGroups = slices.Concat(r.deniedGroups[:i], []string{principal}, r.deniedGroups[i:])
+	r.deniedGroups = withElement(r.deniedGroups, principal, r.isDeniedGroup(principal))
+	if name, ok := DistinguishedNameOf(principal); ok {
+		spellings := withElement(r.spellingsOf(name), principal, len(rules) > 0)
+		if len(spellings) == 0 {
+			r.spellings = r.spellings.Without(name.canonical)
+		} else {
+			r.spellings = r.spellings.With(name.canonical, spellings)
+		}
 	}
-	return next
 }
 
-// updateSpellings replaces r.spellings, which other sets share, after a change of a principal's ACLs.
-func (r *Rules) updateSpellings(name DistinguishedName, principal string) {
-	spellings := slices.DeleteFunc(withSpelling(r.spellings[name], principal), func(p string) bool {
-		return r.byPrincipal[p] == nil
-	})
+func (r *Rules) spellingsOf(name DistinguishedName) []string {
+	spellings, _ := r.spellings.Get(name.canonical)
+	return spellings
+}
 
-	next := map[DistinguishedName][]string{}
-	maps.Copy(next, r.spellings)
-	next[name] = spellings
-	if len(spellings) == 0 {
-		delete(next, name)
+// withElement returns a sorted list that has or lacks s. It does not modify its argument.
+func withElement(sorted []string, s string, isMember bool) []string {
+	switch i, found := slices.BinarySearch(sorted, s); {
+	case found == isMember:
+		return sorted
+	case found:
+		return slices.Concat(sorted[:i], sorted[i+1:])
+	default:
+		return slices.Concat(sorted[:i], []string{s}, sorted[i:])
 	}
-	r.spellings = next
 }
 
 func newPrincipalRules(rules []Rule) *principalRules {

@@ -125,6 +125,15 @@ func RuleFromProto(r *metav1.Rule) acl.Rule {
 	return rule
 }
 
+// RulesFromProto calls RuleFromProto for each ACL.
+func RulesFromProto(stored []*metav1.Rule) []acl.Rule {
+	rules := make([]acl.Rule, len(stored))
+	for i, r := range stored {
+		rules[i] = RuleFromProto(r)
+	}
+	return rules
+}
+
 // RuleToProto converts an ACL to its protobuf form.
 func RuleToProto(r acl.Rule) *metav1.Rule {
 	return &metav1.Rule{
@@ -161,14 +170,8 @@ func (m *accessCommandHandler) applyUserAndACLChanges(
 		m.putUser(next, u, b)
 	}
 
-	for _, r := range c.GetLifted() {
-		m.deleteACL(next, RuleFromProto(r), b)
-	}
-
-	for _, r := range c.GetRules() {
-		m.putACL(next, r, b)
-	}
-
+	m.deleteACLs(next, RulesFromProto(c.GetLifted()), b)
+	m.putACLs(next, c.GetRules(), b)
 	m.putClientQuotas(next, c.GetClientQuotas(), b)
 	if c.Authorization != nil {
 		next.settings.Authorization = c.GetAuthorization()
@@ -216,11 +219,14 @@ func (m *accessCommandHandler) deleteUser(a *Access, name string, b *store.Batch
 
 	b.Delete(m.storeKeyForIDs(userKeySpace, a.users[i].GetUserId()))
 	a.users = slices.Delete(a.users, i, i+1)
+
+	var gone []acl.Rule
 	for _, r := range a.rules.Of(PrincipalOf(name)) {
 		if !r.Deny || !m.state.Version().Has(raftcore.FeatureStrictACLs) {
-			m.deleteACL(a, r, b)
+			gone = append(gone, r)
 		}
 	}
+	m.deleteACLs(a, gone, b)
 }
 
 func (m *accessCommandHandler) putUser(a *Access, u *metav1.User, b *store.Batch) {
@@ -235,24 +241,28 @@ func (m *accessCommandHandler) putUser(a *Access, u *metav1.User, b *store.Batch
 	putProtoMessage(b, m.storeKeyForIDs(userKeySpace, u.GetUserId()), u)
 }
 
-func (m *accessCommandHandler) deleteACL(a *Access, r acl.Rule, b *store.Batch) {
-	if !a.rules.Has(r) {
-		return
+func (m *accessCommandHandler) deleteACLs(a *Access, rules []acl.Rule, b *store.Batch) {
+	for _, r := range rules {
+		if id, exists := m.idByACL[r]; exists {
+			b.Delete(m.storeKeyForIDs(aclKeySpace, id))
+			delete(m.idByACL, r)
+		}
 	}
-	a.rules = a.rules.Without(r)
-	b.Delete(m.storeKeyForIDs(aclKeySpace, m.idByACL[r]))
-	delete(m.idByACL, r)
+	a.rules = a.rules.Without(rules...)
 }
 
-func (m *accessCommandHandler) putACL(a *Access, r *metav1.Rule, b *store.Batch) {
-	rule := RuleFromProto(r)
-	if a.rules.Has(rule) {
-		return
+func (m *accessCommandHandler) putACLs(a *Access, stored []*metav1.Rule, b *store.Batch) {
+	rules := RulesFromProto(stored)
+	for i, r := range stored {
+		if _, exists := m.idByACL[rules[i]]; exists {
+			continue
+		}
+
+		r.RuleId = a.allocateUserOrACLID()
+		m.idByACL[rules[i]] = r.GetRuleId()
+		putProtoMessage(b, m.storeKeyForIDs(aclKeySpace, r.GetRuleId()), r)
 	}
-	a.rules = a.rules.With(rule)
-	r.RuleId = a.allocateUserOrACLID()
-	m.idByACL[rule] = r.GetRuleId()
-	putProtoMessage(b, m.storeKeyForIDs(aclKeySpace, r.GetRuleId()), r)
+	a.rules = a.rules.With(rules...)
 }
 
 // validateChange checks a command that changes users and ACLs against the current state. The check

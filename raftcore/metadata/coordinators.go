@@ -87,7 +87,7 @@ func countIfHighlyReplicated(t *metav1.Topic) int {
 
 func (m *stateLoader) countHighlyReplicatedTopics() {
 	count := 0
-	for _, t := range m.state.topics {
+	for t := range m.state.Topics() {
 		count += countIfHighlyReplicated(t)
 	}
 	for _, d := range m.state.deletedTopics {

@@ -32,9 +32,9 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(2, "later", 3, 1))
 	w.reopenStateMachine()
 	s := w.machine.State()
-	if topic, ok := s.TopicByName(CoordinatorTopicName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
+	if topic, ok := s.TopicByName(CoordinatorTopicName); !ok || topic.GetTopicId() != 1 || s.TopicCount() != 2 {
 		t.Errorf("TopicByName(%q) = %v among %d topics, want user topic 1 among 2",
-			CoordinatorTopicName, topic, len(s.Topics()))
+			CoordinatorTopicName, topic, s.TopicCount())
 	}
 
 	p, ok := s.CoordinatorOf("billing")

@@ -3,6 +3,7 @@ package metadata
 import (
 	"errors"
 	"maps"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -123,7 +124,7 @@ func corruptTopicCases() corruptionCases {
 			return topic(w, func(t *metav1.Topic) { t.Name = "a/b" })
 		},
 		"a request used twice": func(w *fixture) func(*store.Batch) {
-			return topic(w, func(t *metav1.Topic) { t.RequestId = w.machine.State().Topics()[0].RequestId })
+			return topic(w, func(t *metav1.Topic) { t.RequestId = slices.Collect(w.machine.State().Topics())[0].RequestId })
 		},
 		"a partition without replicas": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas = nil })

@@ -260,12 +260,14 @@ func (m *accessCommandHandler) copyTopicACLs(all []acl.Rule, name string, b *sto
 		return &LimitError{"rules", RulesMax}
 	}
 
-	next := before.copyWithNextRevision()
+	var copies []*metav1.Rule
 	for _, r := range all {
 		r.Pattern = topicPattern(name)
-		m.putACL(next, RuleToProto(r), b)
+		copies = append(copies, RuleToProto(r))
 	}
 
+	next := before.copyWithNextRevision()
+	m.putACLs(next, copies, b)
 	m.putAccessSettings(next, b)
 	return nil
 }
@@ -375,5 +377,5 @@ func (m *stateLoader) loadClusterSettings(ids []uint64, value []byte) error {
 }
 
 func compareDeletedTopic(d *metav1.DeletedTopic, id uint64) int {
-	return compareTopic(d.GetTopic(), id)
+	return cmp.Compare(d.GetTopic().GetTopicId(), id)
 }

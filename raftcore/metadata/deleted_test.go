@@ -71,7 +71,7 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	w.reopenStateMachine()
 
 	s := w.machine.State()
-	if len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 ||
+	if s.TopicCount() != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 ||
 		w.countReplicaRemovals() != 0 {
 		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, "+
 			"and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
@@ -210,7 +210,7 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	o := w.applyCommand(purgeDeletedTopicCmd(1, 5))
-	if o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
+	if o.Verdict != raftcore.Duplicate || w.machine.State().TopicCount() != 1 {
 		t.Fatalf("purge of an undeleted topic = %v, want Duplicate and the topic kept", o.Verdict)
 	}
 

@@ -16,7 +16,7 @@ func (t *machineState) followCluster(c *metav1.Command, o raftcore.Outcome, b *s
 	switch c.GetCommand().(type) {
 	case *metav1.Command_RegisterNode, *metav1.Command_SetNodeState, *metav1.Command_AlterCluster,
 		*metav1.Command_RaiseVersion:
-		t.updateFollowingTopics(t.state.topics, b)
+		t.updateFollowingTopics(slices.Collect(t.state.Topics()), b)
 	case *metav1.Command_CreateTopic, *metav1.Command_UndeleteTopic:
 		if topic, ok := o.Value.(*metav1.Topic); ok {
 			t.updateFollowingTopics([]*metav1.Topic{topic}, b)
@@ -52,14 +52,10 @@ func (t *machineState) updateFollowingTopics(topics []*metav1.Topic, b *store.Ba
 	t.replaceTopics(changed, b)
 }
 
-// replaceTopics stores new versions of existing topics, at the cost of replacing one.
+// replaceTopics stores new versions of existing topics.
 func (t *machineState) replaceTopics(changed []*metav1.Topic, b *store.Batch) {
-	if len(changed) == 0 {
-		return
-	}
-
-	t.state = withTopicsReplaced(t.state, changed...)
 	for _, topic := range changed {
+		t.state = withTopicReplaced(t.state, topic)
 		putProtoMessage(b, t.storeKeyForIDs(topicKeySpace, topic.GetTopicId()), topic)
 	}
 }

@@ -48,7 +48,7 @@ func wantTopics(t *testing.T, w *fixture, property func(*metav1.Topic) any, want
 	w.reopenStateMachine()
 
 	var got []string
-	for _, topic := range w.machine.State().TopicsByName() {
+	for topic := range w.machine.State().TopicsByName() {
 		got = append(got, fmt.Sprint(topic.GetName(), "=", property(topic)))
 	}
 	if fmt.Sprint(got) != want {

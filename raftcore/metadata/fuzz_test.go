@@ -315,7 +315,7 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 	names := map[string]bool{}
 	requests := map[string]bool{}
 	last := raftcore.MetadataGroup
-	for _, topic := range s.Topics() {
+	for topic := range s.Topics() {
 		if err := ValidateTopic(topic.GetName(), uint32(len(topic.GetPartitions())), topic.GetReplicas()); err != nil {
 			t.Errorf("ValidateTopic(loaded topic %v) = %v, want nil", topic, err)
 		}

@@ -45,7 +45,7 @@ func (s *State) topicOf(r raftGroupRange) *metav1.Topic {
 // overlap.
 func (m *stateLoader) loadRaftGroupRanges() error {
 	ranges := raftGroupRangesOf(m.state.coordinatorTopic)
-	for _, t := range m.state.topics {
+	for t := range m.state.Topics() {
 		ranges = append(ranges, raftGroupRangesOf(t)...)
 	}
 
@@ -58,9 +58,9 @@ func (m *stateLoader) loadRaftGroupRanges() error {
 		if r.end() > m.state.idAllocators.Group {
 			return corruptErrorf("topic %d uses Raft group ID %d, which was never allocated", r.topicID, r.end()-1)
 		}
-	}
 
-	m.state.raftGroupIDRanges = ranges
+		m.state.raftGroupIDRanges = m.state.raftGroupIDRanges.With(r.firstGroup, r)
+	}
 	return nil
 }
 

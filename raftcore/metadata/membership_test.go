@@ -386,8 +386,8 @@ func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
 		}
 	}
 
-	if _, ok := s.TopicByName("t"); ok || len(s.Topics()) != 0 {
-		t.Fatalf("after DeleteTopic: TopicByName(t) = %v with %d topics, want false and 0", ok, len(s.Topics()))
+	if _, ok := s.TopicByName("t"); ok || s.TopicCount() != 0 {
+		t.Fatalf("after DeleteTopic: TopicByName(t) = %v with %d topics, want false and 0", ok, s.TopicCount())
 	}
 	if o := w.applyCommand(deleteTopicCmd(1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("repeated DeleteTopic = %v, want Duplicate", o.Verdict)

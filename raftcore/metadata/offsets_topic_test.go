@@ -22,7 +22,7 @@ func TestOffsetsTopicFollowsItsSetting(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(1, CoordinatorTopicName, 1, 1))
 	checkCommandRejected(t, w, switchOffsetsTopicCmd("true"), ErrInvalid)
 	w.mustApplyCommand(switchOffsetsTopicCmd("false"))
-	if got := len(w.machine.State().Topics()); got != 1 {
+	if got := w.machine.State().TopicCount(); got != 1 {
 		t.Fatalf("%d topics are left after turning the offsets topic off, want the user's topic", got)
 	}
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -57,14 +58,6 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 
 	m.buildACLSet()
 	m.countHighlyReplicatedTopics()
-	m.state.topicsByName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
-		return compareTopicName(a, b.GetName())
-	})
-	for i := 1; i < len(m.state.topicsByName); i++ {
-		if name := m.state.topicsByName[i].GetName(); name == m.state.topicsByName[i-1].GetName() {
-			return nil, corruptErrorf("two stored topics have the same name, %s", name)
-		}
-	}
 	return m, m.computeNodeLoads()
 }
 
@@ -252,7 +245,7 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 // computeNodeLoads counts the replicas and preferred leaders on each node. It also checks that
 // every replica is on a current or removed node.
 func (m *stateLoader) computeNodeLoads() error {
-	for _, t := range slices.Concat(m.state.topics, []*metav1.Topic{m.state.coordinatorTopic}) {
+	for t := range m.state.TopicsAndCoordinators {
 		for _, p := range t.GetPartitions() {
 			for _, r := range replicasNotPendingRemoval(p) {
 				id := raftcore.NodeID(r.GetNodeId())
@@ -292,8 +285,11 @@ func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
+	if _, isTaken := m.state.TopicByName(t.GetName()); isTaken {
+		return corruptErrorf("two stored topics have the same name, %s", t.GetName())
+	}
 
-	m.state.topics = append(m.state.topics, t)
+	m.state.topics = m.state.topics.with(t)
 	m.state.partitionCount += len(t.GetPartitions())
 	m.topicIDByCreateRequest[string(t.GetRequestId())] = t.GetTopicId()
 	return nil
@@ -303,8 +299,7 @@ func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 // of the previously loaded topic.
 func (m *stateLoader) checkTopic(t *metav1.Topic) error {
 	lowest := initialIDAllocators
-	if n := len(m.state.topics); n > 0 {
-		last := m.state.topics[n-1]
+	if last, ok := m.state.topics.byID.Floor(math.MaxUint64); ok {
 		lowest = Allocators{
 			Topic: last.GetTopicId() + 1,
 			Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1,

@@ -190,7 +190,7 @@ func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).G
 
 // PartitionRecoveries returns the numbers of the disaster recoveries in all partitions' Cuts, in ascending order.
 func (s *State) PartitionRecoveries() (numbers []uint64) {
-	for _, t := range s.Topics() {
+	for t := range s.Topics() {
 		for _, p := range t.GetPartitions() {
 			for _, cut := range p.GetCuts() {
 				numbers = append(numbers, cut.GetRecovery())

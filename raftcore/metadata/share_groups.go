@@ -145,7 +145,7 @@ func (s *State) SubscribedTopics(g *ShareGroup) []*metav1.Topic {
 		}
 	}
 
-	slices.SortFunc(topics, func(a, b *metav1.Topic) int { return compareTopicName(a, b.GetName()) })
+	slices.SortFunc(topics, func(a, b *metav1.Topic) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return topics
 }
 

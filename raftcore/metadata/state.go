@@ -3,8 +3,8 @@ package metadata
 import (
 	"cmp"
 	"slices"
-	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/sortedmap"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -25,12 +25,12 @@ var initialIDAllocators = Allocators{Topic: 1, Group: raftcore.MetadataGroup + 1
 // State is an immutable snapshot of the metadata at one applied index. The values that its methods
 // return are shared and must not be modified.
 type State struct {
-	nodes             []*metav1.Node  // sorted by ID
-	topics            []*metav1.Topic // sorted by ID; successive states share the backing array
-	topicsByName      []*metav1.Topic
-	idAllocators      Allocators
-	partitionCount    int              // number of partitions in all topics
-	raftGroupIDRanges []raftGroupRange // ascending; successive states share the backing array
+	nodes          []*metav1.Node // sorted by ID
+	topics         topicTable
+	idAllocators   Allocators
+	partitionCount int // number of partitions in all topics
+	// raftGroupIDRanges holds each range under its first ID.
+	raftGroupIDRanges sortedmap.Map[raftcore.GroupID, raftGroupRange]
 	// coordinatorTopic holds the consumer group coordinators as a topic with ID 0. It is nil until
 	// they are created.
 	coordinatorTopic *metav1.Topic
@@ -72,43 +72,6 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	return s.nodes[i], true
 }
 
-// Topics returns all topics, sorted by ID.
-func (s *State) Topics() []*metav1.Topic { return s.topics }
-
-// HasNoTopics reports whether there is no topic, including those that can be undeleted.
-func (s *State) HasNoTopics() bool { return len(s.topics)+len(s.deletedTopics) == 0 }
-
-// TopicsByName returns all topics, sorted by name.
-func (s *State) TopicsByName() []*metav1.Topic { return s.topicsByName }
-
-// TopicsAfter returns the topics with an ID greater than id, that is, those created later, sorted
-// by ID.
-func (s *State) TopicsAfter(id uint64) []*metav1.Topic {
-	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
-	if ok {
-		i++
-	}
-	return s.topics[i:]
-}
-
-// Topic looks up a topic by ID.
-func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
-	i, ok := slices.BinarySearchFunc(s.topics, id, compareTopic)
-	if !ok {
-		return nil, false
-	}
-	return s.topics[i], true
-}
-
-// TopicByName looks up a topic by name.
-func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
-	i, ok := slices.BinarySearchFunc(s.topicsByName, name, compareTopicName)
-	if !ok {
-		return nil, false
-	}
-	return s.topicsByName[i], true
-}
-
 // Allocators returns the next unused ID of each kind.
 func (s *State) Allocators() Allocators { return s.idAllocators }
 
@@ -135,24 +98,17 @@ func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 // Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
 // allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	i, ok := slices.BinarySearchFunc(s.raftGroupIDRanges, id, func(r raftGroupRange, id raftcore.GroupID) int {
-		return cmp.Compare(r.firstGroup, id)
-	})
-	if !ok {
-		i-- // the last range that starts before id
-	}
-	if i < 0 || id >= s.raftGroupIDRanges[i].end() {
+	r, ok := s.raftGroupIDRanges.Floor(id)
+	if !ok || id >= r.end() {
 		return nil, 0, false
 	}
-
-	return s.topicOf(s.raftGroupIDRanges[i]), s.raftGroupIDRanges[i].firstPartition +
-		uint32(id-s.raftGroupIDRanges[i].firstGroup), true
+	return s.topicOf(r), r.firstPartition + uint32(id-r.firstGroup), true
 }
 
 // Groups calls f for the Raft group of every partition and coordinator, in ID order, until f
 // returns false.
 func (s *State) Groups(f func(Group) bool) {
-	for _, r := range s.raftGroupIDRanges {
+	for _, r := range s.raftGroupIDRanges.All {
 		t := s.topicOf(r)
 		for i := range uint32(r.groupCount) {
 			if !f(s.raftGroupOfPartition(t, r.firstPartition+i)) {
@@ -167,7 +123,7 @@ func (s *State) TopicsAndCoordinators(yield func(*metav1.Topic) bool) {
 	if s.coordinatorTopic != nil && !yield(s.coordinatorTopic) {
 		return
 	}
-	slices.Values(s.topics)(yield)
+	s.Topics()(yield)
 }
 
 // GroupOf returns the Raft group of a partition of t, which must be a topic of s.
@@ -185,6 +141,4 @@ func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 }
 
 func compareNode(n *metav1.Node, id uint64) int               { return cmp.Compare(n.GetNodeId(), id) }
-func compareTopic(t *metav1.Topic, id uint64) int             { return cmp.Compare(t.GetTopicId(), id) }
 func compareRemovedNode(n *metav1.RemovedNode, id uint64) int { return cmp.Compare(n.GetNodeId(), id) }
-func compareTopicName(t *metav1.Topic, name string) int       { return strings.Compare(t.GetName(), name) }

@@ -30,11 +30,11 @@ func dumpState(s *State) string {
 		add(n)
 	}
 
-	for _, t := range s.Topics() {
+	for t := range s.Topics() {
 		add(t)
 	}
 
-	for _, t := range s.TopicsByName() {
+	for t := range s.TopicsByName() {
 		fmt.Fprintln(&b, t.GetName())
 	}
 
@@ -59,7 +59,7 @@ func dumpState(s *State) string {
 	}
 
 	fmt.Fprintln(&b, s.Access().Rules().List())
-	fmt.Fprintln(&b, s.raftGroupIDRanges)
+	fmt.Fprintln(&b, slices.Collect(s.raftGroupIDRanges.Values()))
 	t, ok := s.Target(raftcore.MetadataGroup)
 	fmt.Fprintln(&b, t, ok, s.movedRaftGroups, s.partitionCount)
 	for _, n := range slices.Sorted(maps.Keys(s.pendingReplicaRemovals)) {
@@ -91,15 +91,12 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 }
 
 func checkStateLookups(t testingT, s *State) {
-	for i, topic := range s.Topics() {
+	for topic := range s.Topics() {
 		if got, ok := s.Topic(topic.GetTopicId()); !ok || got != topic {
 			t.Fatalf("Topic(%d) = %v, %v, want %v", topic.GetTopicId(), got, ok, topic)
 		}
 		if got, ok := s.TopicByName(topic.GetName()); !ok || got != topic {
 			t.Fatalf("TopicByName(%q) = %v, %v, want %v", topic.GetName(), got, ok, topic)
-		}
-		if after := s.TopicsAfter(topic.GetTopicId()); len(after) != len(s.Topics())-i-1 {
-			t.Fatalf("TopicsAfter(%d) returned %d topics, want %d", topic.GetTopicId(), len(after), len(s.Topics())-i-1)
 		}
 	}
 
@@ -118,9 +115,9 @@ func checkStateLookups(t testingT, s *State) {
 
 	next := s.Allocators().Group
 	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next ||
-		len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
+		len(slices.Collect(s.TopicsByName())) != s.TopicCount() {
 		t.Fatalf("Groups() listed %d groups up to ID %d, want one per partition, IDs below allocators %+v, "+
-			"and %d topics in every topic list", groups, last, s.Allocators(), len(s.Topics()))
+			"and %d topics in every topic list", groups, last, s.Allocators(), s.TopicCount())
 	}
 
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -75,15 +74,15 @@ func withMetadataVoters(s *State, v *metav1.MetadataVoters) *State {
 	return &next
 }
 
-// withTopic returns a state with t added. The ID of t must be greater than all others.
+// withTopic returns a state with t added.
 func withTopic(s *State, t *metav1.Topic) *State {
 	next := *s
-	next.topics = append(s.topics, t)
+	next.topics = s.topics.with(t)
 	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t)
 	next.partitionCount += len(t.GetPartitions())
-	next.raftGroupIDRanges = append(s.raftGroupIDRanges, raftGroupRangesOf(t)...)
-	i, _ := slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
-	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
+	for _, r := range raftGroupRangesOf(t) {
+		next.raftGroupIDRanges = next.raftGroupIDRanges.With(r.firstGroup, r)
+	}
 	return &next
 }
 
@@ -120,13 +119,13 @@ func withCoordinatorTopic(s *State, t *metav1.Topic) *State {
 // others. If r continues the last range, the two are merged.
 func withRaftGroupRange(s *State, r raftGroupRange) *State {
 	next := *s
-	n := len(s.raftGroupIDRanges)
-	if n > 0 && s.raftGroupIDRanges[n-1].topicID == r.topicID && s.raftGroupIDRanges[n-1].end() == r.firstGroup {
-		next.raftGroupIDRanges = slices.Clone(s.raftGroupIDRanges)
-		next.raftGroupIDRanges[n-1].groupCount += r.groupCount
-	} else {
-		next.raftGroupIDRanges = append(s.raftGroupIDRanges, r)
+	last, ok := s.raftGroupIDRanges.Floor(r.firstGroup)
+	if ok && last.topicID == r.topicID && last.end() == r.firstGroup {
+		last.groupCount += r.groupCount
+		r = last
 	}
+
+	next.raftGroupIDRanges = s.raftGroupIDRanges.With(r.firstGroup, r)
 	return &next
 }
 
@@ -135,57 +134,35 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	if t.GetTopicId() == 0 {
 		return withCoordinatorTopic(s, t)
 	}
-	return withTopicsReplaced(s, t)
-}
 
-func withTopicsReplaced(s *State, topics ...*metav1.Topic) *State {
+	before, _ := s.Topic(t.GetTopicId())
 	next := *s
-	next.topics = slices.Clone(s.topics)
-	next.topicsByName = slices.Clone(s.topicsByName)
-	for _, t := range topics {
-		i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
-		next.topics[i] = t
-		next.highlyReplicatedTopicCount += countIfHighlyReplicated(t) - countIfHighlyReplicated(s.topics[i])
-		i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
-		next.topicsByName[i] = t
-	}
+	next.topics = s.topics.with(t)
+	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t) - countIfHighlyReplicated(before)
 	return &next
 }
 
 func withoutTopic(s *State, t *metav1.Topic) *State {
 	next := *s
-	sameID := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
-	next.topics = slices.DeleteFunc(slices.Clone(s.topics), sameID)
-	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), sameID)
+	next.topics = s.topics.without(t)
 	next.partitionCount -= len(t.GetPartitions())
 	next.highlyReplicatedTopicCount -= countIfHighlyReplicated(t)
 
 	gone := raftGroupRangesOf(t)
-	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool {
-		return r.topicID == t.GetTopicId()
-	})
+	for _, r := range gone {
+		next.raftGroupIDRanges = next.raftGroupIDRanges.Without(r.firstGroup)
+	}
+
 	next.movedRaftGroups = slices.DeleteFunc(slices.Clone(s.movedRaftGroups), func(g raftcore.GroupID) bool {
 		return slices.ContainsFunc(gone, func(r raftGroupRange) bool { return g >= r.firstGroup && g < r.end() })
 	})
 	return &next
 }
 
-// withUndeletedTopic returns a state with t added. Unlike withTopic, it accepts topic and Raft
-// group IDs that are lower than existing ones.
+// withUndeletedTopic returns a state with t added. Unlike withTopic, it accepts partitions that have moved.
 func withUndeletedTopic(s *State, t *metav1.Topic) *State {
-	next := *s
-	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
-	next.topics = slices.Insert(slices.Clone(s.topics), i, t)
-	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t)
-	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
-	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
-	next.partitionCount += len(t.GetPartitions())
-	next.raftGroupIDRanges = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...)
+	next := withTopic(s, t)
 	next.movedRaftGroups = slices.Clone(s.movedRaftGroups)
-	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int {
-		return cmp.Compare(a.firstGroup, b.firstGroup)
-	})
-
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
 			next.movedRaftGroups = append(next.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
@@ -193,7 +170,7 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	}
 
 	slices.Sort(next.movedRaftGroups)
-	return &next
+	return next
 }
 
 func withDeletedTopic(s *State, d *metav1.DeletedTopic) *State {

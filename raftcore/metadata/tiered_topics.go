@@ -19,7 +19,7 @@ func IsTiered(c *metav1.TopicConfig) bool {
 // UsesRemoteStorage reports whether the bucket may have objects of a topic, even a deleted one.
 func (s *State) UsesRemoteStorage() bool {
 	wasTiered := func(t *metav1.Topic) bool { return t.GetConfig().GetWasTiered() }
-	return len(s.purgedTopics) > 0 || slices.ContainsFunc(s.topics, wasTiered) ||
+	return len(s.purgedTopics) > 0 || s.HasTopic(wasTiered) ||
 		slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool { return wasTiered(d.GetTopic()) })
 }
 

@@ -13,7 +13,7 @@ func replicaCountOf(t *metav1.Topic) int64 {
 }
 
 func (s *State) replicaCount() (count int64) {
-	for _, t := range s.topics {
+	for t := range s.Topics() {
 		count += replicaCountOf(t)
 	}
 	return count
@@ -37,7 +37,7 @@ func (s *State) checkReplicaMemory(added int64, entryVersion raftcore.Version) e
 // Usage returns the state of the cluster's limits.
 func (s *State) Usage() []capacity.Usage {
 	byTopic := func(r *capacity.Ranking) {
-		for _, t := range s.topics {
+		for t := range s.Topics() {
 			r.Add(t.GetName(), replicaCountOf(t))
 		}
 	}

@@ -138,7 +138,7 @@ func (s *Storage) IsEmpty() (bool, error) {
 		return false, err
 	}
 
-	for _, t := range s.Metadata().Topics() {
+	for t := range s.Metadata().Topics() {
 		if !t.GetConfig().GetWasTiered() {
 			continue
 		}

@@ -85,24 +85,8 @@ func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess
 		removed = append(removed, rules.Of(metadata.PrincipalOf(name))...)
 	}
 
-	for _, r := range change.GetLifted() {
-		removed = append(removed, metadata.RuleFromProto(r))
-	}
-
-	for _, r := range removed {
-		if r.Kind == acl.Cluster && rules.Has(r) {
-			rules = rules.Without(r)
-		}
-	}
-
-	for _, added := range change.GetRules() {
-		// Stop adding at metadata.RulesMax. The state machine rejects a change that exceeds that
-		// limit anyway.
-		r := metadata.RuleFromProto(added)
-		if r.Kind == acl.Cluster && !rules.Has(r) && rules.Len() < metadata.RulesMax {
-			rules = rules.With(r)
-		}
-	}
-
-	return rules
+	removed = append(removed, metadata.RulesFromProto(change.GetLifted())...)
+	isElsewhere := func(r acl.Rule) bool { return r.Kind != acl.Cluster }
+	return rules.Without(slices.DeleteFunc(removed, isElsewhere)...).
+		With(slices.DeleteFunc(metadata.RulesFromProto(change.GetRules()), isElsewhere)...)
 }

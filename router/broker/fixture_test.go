@@ -177,7 +177,7 @@ func (f *fixture) createTopic() {
 	create := &metav1.CreateTopic{Name: testTopic, Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	apply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: create}})
 
-	topic := meta.State().Topics()[0]
+	topic := slices.Collect(meta.State().Topics())[0]
 	g := raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 	f.topicID = topic.GetTopicId()
 	f.replica = newLeaderReplica(g)

@@ -82,9 +82,8 @@ func cleanupPoliciesOf(t *metav1.Topic, index int) actors.SetRetention {
 // the policies differ from those in the previous metadata. At startup it sends them for every topic
 // that has such a policy, because replicas are spawned before the metadata is loaded.
 func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *metadata.State) {
-	for _, t := range b.meta.Topics() {
-		was, _ := previous.Topic(t.GetTopicId())
-		if was == t || cleanupPoliciesOf(was, 0) == cleanupPoliciesOf(t, 0) {
+	for was, t := range b.meta.ChangedTopics(previous) {
+		if cleanupPoliciesOf(was, 0) == cleanupPoliciesOf(t, 0) {
 			continue
 		}
 

@@ -29,7 +29,7 @@ func (r metadataTopicLookup) ByID(id uint64) (coordinator.Topic, bool) {
 
 func (r metadataTopicLookup) All() iter.Seq[coordinator.Topic] {
 	return func(yield func(coordinator.Topic) bool) {
-		for _, t := range r.meta.TopicsByName() {
+		for t := range r.meta.TopicsByName() {
 			if !yield(toCoordinatorTopic(t)) {
 				return
 			}

@@ -95,15 +95,7 @@ func (b *replicaReconciler) handleMetadataApplied(ctx actor.Context, s *metadata
 // states. The Raft groups of the consumer group coordinators count as partitions. A new state
 // reuses the unchanged parts of the old state, so comparing pointers detects every change.
 func forEachChangedPartition(before, after *metadata.State, f func(*metav1.Partition)) {
-	old := before.Topics()
-	for _, t := range after.Topics() {
-		for len(old) > 0 && old[0].GetTopicId() < t.GetTopicId() {
-			old = old[1:]
-		}
-		var was *metav1.Topic
-		if len(old) > 0 && old[0].GetTopicId() == t.GetTopicId() {
-			was = old[0]
-		}
+	for was, t := range after.ChangedTopics(before) {
 		forEachChangedPartitionInTopic(was, t, f)
 	}
 	forEachChangedPartitionInTopic(before.Coordinators(), after.Coordinators(), f)
@@ -384,7 +376,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Campaign = campaign
 	cfg.FirstProposal = b.restartsAfterUndelete[g] * proposalIDsPerActorStart
 	cfg.Writer = b.logWriter
-	cfg.Status = &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges}
+	cfg.Status = &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges, LeaderChanged: &b.cfg.Tables.changed}
 	cfg.Ticks = &actors.TickCount{}
 
 	self := ctx.Self()

@@ -71,9 +71,9 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		}
 
 		h := r.core.Table()
-		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Status.Load().HighWatermark != 2 {
+		if h.Meta.TopicCount() != 1 || firstPartitionReplica(r.testNode).Status.Load().HighWatermark != 2 {
 			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)",
-				len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Status.Load().HighWatermark)
+				h.Meta.TopicCount(), firstPartitionReplica(r.testNode).Status.Load().HighWatermark)
 		}
 	})
 }

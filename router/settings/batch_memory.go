@@ -20,7 +20,7 @@ func MemoryForBatch(batchBytes int) string {
 
 // LargestAllowedBatch returns the largest batch that the settings of a topic allow explicitly, or 0.
 func LargestAllowedBatch(meta *metadata.State) (topic string, bytes int) {
-	for _, t := range meta.TopicsByName() {
+	for t := range meta.TopicsByName() {
 		allowed := EffectiveAppendRules(meta, t.GetConfig()).BatchBytesMax
 		if allowed != math.MaxInt && allowed > bytes {
 			topic, bytes = t.GetName(), allowed

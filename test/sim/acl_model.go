@@ -165,7 +165,7 @@ func (a *aclChecker) onEntryApplied(reference actors.Machine, data []byte) {
 // applyEntry takes only the names of the topics from after, which is the product's state after the entry.
 func (l *aclModel) applyEntry(data []byte, after *metadata.State, now time.Duration) {
 	names := map[uint64]string{}
-	for _, t := range after.Topics() {
+	for t := range after.Topics() {
 		names[t.GetTopicId()] = t.GetName()
 	}
 	for _, d := range after.Deleted() {

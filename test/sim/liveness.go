@@ -257,7 +257,7 @@ func needsFiveCoordinatorReplicas(meta *metadata.State) bool {
 	}
 
 	return usableNodes >= 5 &&
-		slices.ContainsFunc(meta.Topics(), func(t *metav1.Topic) bool { return t.GetReplicas() >= 5 })
+		meta.HasTopic(func(t *metav1.Topic) bool { return t.GetReplicas() >= 5 })
 }
 
 // hasWrongReplicaCount reports whether a Raft group's replica count differs from its replication

@@ -381,8 +381,9 @@ func diffMetadata(a, b *metadata.State) string {
 	switch {
 	case a.Allocators() != b.Allocators():
 		return fmt.Sprintf("next ids %+v, not %+v", a.Allocators(), b.Allocators())
-	case !slices.EqualFunc(a.Topics(), b.Topics(), func(a, b *metav1.Topic) bool { return proto.Equal(a, b) }):
-		return fmt.Sprintf("other topics: %d and %d", len(a.Topics()), len(b.Topics()))
+	case !slices.EqualFunc(slices.Collect(a.Topics()), slices.Collect(b.Topics()),
+		func(a, b *metav1.Topic) bool { return proto.Equal(a, b) }):
+		return fmt.Sprintf("other topics: %d and %d", a.TopicCount(), b.TopicCount())
 	case !slices.Equal(topicNames(a), topicNames(b)):
 		return "topics under other names"
 	case !slices.EqualFunc(a.Nodes(), b.Nodes(), func(a, b *metav1.Node) bool { return proto.Equal(a, b) }):
@@ -398,7 +399,7 @@ func diffMetadata(a, b *metadata.State) string {
 }
 
 func topicNames(s *metadata.State) (names []string) {
-	for _, t := range s.TopicsByName() {
+	for t := range s.TopicsByName() {
 		names = append(names, t.GetName())
 	}
 	return names

@@ -104,7 +104,7 @@ func (d *tieringDriver) start() {
 	}
 
 	// The checks of a mirror need all of its records.
-	isMirror := slices.ContainsFunc(d.committedMetadata().Topics(), metadata.IsFollowing)
+	isMirror := d.committedMetadata().HasTopic(metadata.IsFollowing)
 	d.deletesOnDisable = d.rnd.IntN(6) == 0 && !isMirror
 	d.alterSettingsLoop()
 	d.compareLoop()
@@ -270,7 +270,7 @@ func (d *tieringDriver) addPartition(g raftcore.GroupID) (*tiered.Partition, err
 
 // findPartition also searches the topics that can be undeleted. It returns nil if the topic is purged.
 func findPartition(meta *metadata.State, g raftcore.GroupID) (_ *metav1.Topic, index int) {
-	topics := slices.Clone(meta.Topics())
+	topics := slices.Collect(meta.Topics())
 	for _, deleted := range meta.Deleted() {
 		topics = append(topics, deleted.GetTopic())
 	}

@@ -153,7 +153,7 @@ func (ta *topicAdmin) checkTopicsInMetadata(n *node) {
 
 	n.lastCheckedMetadata = meta
 	seen := map[string]uint64{}
-	for _, t := range meta.TopicsAfter(0) {
+	for t := range meta.Topics() {
 		if other, twice := seen[string(t.GetRequestId())]; twice {
 			ta.sim.failf("a topic is created twice", "node %d: topics %d and %d from one request",
 				n.id, other, t.GetTopicId())

@@ -34,7 +34,7 @@ func (h *chartHistory) record(s, previous *clusterSample, meta *metadata.State) 
 		total = unknownSample
 	}
 
-	for _, t := range meta.TopicsByName() {
+	for t := range meta.TopicsByName() {
 		rate := s.throughput(t, previous)
 		h.topics.add(t.GetTopicId(), s.slot, rate, nil)
 		if rate == unknownSample || total == unknownSample {

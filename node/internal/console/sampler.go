@@ -82,7 +82,7 @@ func newClusterSample(
 	if previous != nil {
 		s.highestRaftGroup = previous.highestRaftGroup
 	}
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		for _, p := range t.GetPartitions() {
 			s.highestRaftGroup = max(s.highestRaftGroup, p.GetGroupId())
 		}

@@ -70,7 +70,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 		outOfSyncNodes:     found.OutOfSync,
 		oldestTransactions: found.OldestTransactions,
 		remoteBytes:        found.RemoteBytes,
-		topicsByID:         make(map[uint64]topicStats, len(meta.Topics())),
+		topicsByID:         make(map[uint64]topicStats, meta.TopicCount()),
 	}
 
 	leads := map[raftcore.NodeID]int{}
@@ -78,7 +78,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 		leads[g.Leader]++
 	}
 
-	for _, t := range meta.TopicsByName() {
+	for t := range meta.TopicsByName() {
 		sum := f.summarizeTopic(t, meta.ReplicationFactorOf(t), before, now)
 		sum.RemoteBytes = f.remoteBytesOf(t)
 		f.topicsByID[t.GetTopicId()] = sum

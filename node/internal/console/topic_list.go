@@ -40,10 +40,10 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 
 	// List the topics from the metadata instead of the cached statistics. The list then reflects a
 	// created or deleted topic before the statistics are refreshed.
-	topics := c.cfg.Meta().TopicsByName()
-	found := make([]topicStats, 0, len(topics))
+	meta := c.cfg.Meta()
+	found := make([]topicStats, 0, meta.TopicCount())
 
-	for _, t := range topics {
+	for t := range meta.TopicsByName() {
 		if !v.canSeeTopic(t.GetName()) {
 			continue
 		}

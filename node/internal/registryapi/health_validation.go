@@ -17,7 +17,7 @@ const validationNotesMax = 10
 // validationNotes names the topics whose schema validation accepts no record, or checks none.
 func (s *Service) validationNotes(ctx context.Context) (notes []*multiraftv1.HealthReason) {
 	var state *snapshot
-	for _, t := range s.topic.Meta().Topics() {
+	for t := range s.topic.Meta().Topics() {
 		name, rules := t.GetName(), topicsetting.SchemaRulesOf(t.GetConfig().GetSettings())
 		if len(notes) >= validationNotesMax {
 			break

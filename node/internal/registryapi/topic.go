@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 	"uuid"
 
@@ -154,14 +153,14 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 		meta := c.Meta()
 		w.MayHavePredecessor = state.hasPredecessor || !isCreatedByRegistry(t) ||
 			len(meta.DeletedNamed(registry.Topic)) > 0 ||
-			slices.ContainsFunc(meta.Topics(), func(other *metav1.Topic) bool { return other.GetMirror() != nil })
+			meta.HasTopic(func(other *metav1.Topic) bool { return other.GetMirror() != nil })
 	}
 	return w
 }
 
 // latestRestoreWithoutSchemas returns a time in Unix milliseconds, or 0.
 func latestRestoreWithoutSchemas(meta *metadata.State) (millis int64) {
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		if t.GetRestore().GetSchemasUnknown() {
 			millis = max(millis, t.GetRestore().GetTimeMs())
 		}

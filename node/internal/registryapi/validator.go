@@ -3,7 +3,6 @@ package registryapi
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -96,7 +95,7 @@ func (v *Validator) PreloadLoop(ctx context.Context) {
 	var seen *metadata.State
 	for ctx.Err() == nil {
 		if meta := v.service.topic.Meta(); meta != seen {
-			if slices.ContainsFunc(meta.Topics(), validates) {
+			if meta.HasTopic(validates) {
 				v.service.startFollower()
 				return
 			}

@@ -103,7 +103,7 @@ const concurrentReloadsMax = 64
 
 // reloadRaisedRetention returns once no leader deletes records under a limit that has risen between two states.
 func (s *TopicAdmin) reloadRaisedRetention(ctx context.Context, before, after *metadata.State) error {
-	raised := slices.DeleteFunc(slices.Clone(after.Topics()), func(t *metav1.Topic) bool {
+	raised := slices.DeleteFunc(slices.Collect(after.Topics()), func(t *metav1.Topic) bool {
 		old, ok := before.Topic(t.GetTopicId())
 		return !ok || proto.Equal(retentionToAPI(old.GetConfig()), retentionToAPI(t.GetConfig()))
 	})

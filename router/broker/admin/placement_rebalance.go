@@ -47,7 +47,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 
 	meta := s.deps.Backend.Table().Meta
 	resp := &multiraftv1.DescribeRebalancingResponse{Enabled: meta.RebalancingEnabled()}
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		for i, p := range t.GetPartitions() {
 			if !p.GetPinned() {
 				continue

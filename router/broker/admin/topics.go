@@ -248,7 +248,7 @@ func (s *TopicAdmin) ListTopics(
 func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 	meta := s.deps.Backend.Table().Meta
 	resp := &multiraftv1.ListTopicsResponse{ClusterVersion: uint32(meta.Version())}
-	for _, t := range meta.TopicsByName() {
+	for t := range meta.TopicsByName() {
 		copyStart, copiedUntil := copyTimesOf(t)
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name:       t.GetName(),
@@ -340,7 +340,7 @@ const localMetadataWaitMax = 3 * time.Second
 func awaitLocalMetadata(ctx context.Context, d *Deps, showsChange func(*metadata.State) bool) *metadata.State {
 	ctx, cancel := context.WithTimeout(ctx, localMetadataWaitMax)
 	defer cancel()
-	d.CallTracker.PollUntil(ctx, func() bool { return showsChange(d.Backend.Table().Meta) })
+	d.AwaitMetadata(ctx, showsChange)
 	return d.Backend.Table().Meta
 }
 

@@ -19,7 +19,7 @@ import (
 func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 	const five = metadata.MetadataVotersMax
 
-	topics := c.meta.Topics()
+	topics := slices.Collect(c.meta.Topics())
 	i := slices.IndexFunc(topics, func(t *metav1.Topic) bool {
 		return metadata.HighestReplicaCount(t) >= five && !t.GetIsOffsetsTopic()
 	})

@@ -39,7 +39,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 func (c *ClusterView) lowReplicationNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	advised := c.meta.AdvisedReplicationFactor()
-	for _, t := range c.meta.TopicsByName() {
+	for t := range c.meta.TopicsByName() {
 		factor := max(c.meta.ReplicationFactorOf(t), uint32(metadata.LowestReplicaCount(t)))
 		if factor < advised && !t.GetIsOffsetsTopic() {
 			notes.Add(OfKind(healthkind.LowReplicationFactor),

@@ -38,10 +38,11 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	reasons = append(reasons, c.unenforcedACLProblems(authorizationEnabled)...)
 	reasons = append(reasons, c.mergeNodeFindings((*multiraftv1.NodeStatusResponse).GetQueueProblems)...)
 	notes = append(notes, c.mergeNodeFindings((*multiraftv1.NodeStatusResponse).GetAccessNotes)...)
-	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
+	topics := slices.Collect(c.meta.Topics())
+	notes = append(notes, futureLogTimeNotes(topics, c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
-		uncompactedTopicNotes(c.meta.Topics()), unfinishedRestoreNotes(c.meta.Topics()),
+		uncompactedTopicNotes(topics), unfinishedRestoreNotes(topics),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode), c.queueNotes(),
 		c.offsetsTopicNotes(),
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),

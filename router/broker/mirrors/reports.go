@@ -130,7 +130,7 @@ func (r *reportTable) expire(meta *metadata.State, now time.Time) {
 	defer r.mu.Unlock()
 
 	topics := map[topicKey]received[*multiraftv1.MirrorTopicReport]{}
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		if t.GetMirror() == nil {
 			continue
 		}

@@ -96,7 +96,7 @@ func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 		ClusterVersion:  uint32(s.deps.Backend.Version()),
 	}
 
-	for _, t := range meta.TopicsByName() {
+	for t := range meta.TopicsByName() {
 		if t.GetMirror() != nil {
 			resp.Topics = append(resp.Topics, describeTopic(t))
 		}

@@ -17,7 +17,7 @@ func (m *Monitor) describeCluster(meta *metadata.State) *remoteformat.Catalog {
 
 func catalogTopics(meta *metadata.State) (topics []remoteformat.Topic) {
 	queues := catalogQueues(meta)
-	for _, t := range meta.Topics() {
+	for t := range meta.Topics() {
 		config := t.GetConfig()
 		if !config.GetWasTiered() {
 			continue

@@ -53,7 +53,7 @@ func copyCheckInputs(meta *metadata.State) string {
 }
 
 func tieredTopics(meta *metadata.State) []*metav1.Topic {
-	return slices.DeleteFunc(slices.Clone(meta.Topics()),
+	return slices.DeleteFunc(slices.Collect(meta.Topics()),
 		func(t *metav1.Topic) bool { return !t.GetConfig().GetWasTiered() })
 }
 

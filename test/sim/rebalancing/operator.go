@@ -2,6 +2,7 @@ package rebalancing
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -34,8 +35,8 @@ func (o Operator) Start() {
 			o.SetRebalancing(true)
 		case o.Rand.IntN(6) == 0:
 			o.SetRebalancing(false)
-		case len(meta.Topics()) > 0:
-			topic := meta.Topics()[o.Rand.IntN(len(meta.Topics()))]
+		case meta.TopicCount() > 0:
+			topic := slices.Collect(meta.Topics())[o.Rand.IntN(meta.TopicCount())]
 			unpin := &metav1.UnpinPartitions{TopicId: topic.GetTopicId()}
 			if o.Rand.IntN(2) == 0 {
 				unpin.Partition = new(uint32(o.Rand.IntN(len(topic.GetPartitions()))))

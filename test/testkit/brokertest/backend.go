@@ -26,6 +26,8 @@ const (
 type Backend struct {
 	// PartitionsAreStalled makes the partitions fail every request, as they do without a quorum.
 	PartitionsAreStalled atomic.Bool
+	// BeforeCommand, if set, runs before a metadata command is applied. It may block.
+	BeforeCommand func()
 
 	version raftcore.Version
 	kv      *store.MemKV
@@ -85,6 +87,9 @@ func (b *Backend) propose(g raftcore.GroupID, payload []byte) actors.ProposeResu
 	if g != raftcore.MetadataGroup {
 		return actors.ProposeResult{Err: actors.ErrStopped}
 	}
+	if b.BeforeCommand != nil {
+		b.BeforeCommand()
+	}
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -94,7 +99,7 @@ func (b *Backend) propose(g raftcore.GroupID, payload []byte) actors.ProposeResu
 	outcome := b.machine.Apply(b.position, entry, new(store.Batch))[0]
 
 	replicas := []*dispatch.ReplicaHandle{newLeader(raftcore.MetadataGroup)}
-	for _, topic := range b.machine.State().Topics() {
+	for topic := range b.machine.State().Topics() {
 		for _, p := range topic.GetPartitions() {
 			replicas = append(replicas, newLeader(raftcore.GroupID(p.GetGroupId())))
 		}

@@ -26,7 +26,9 @@ type PlacementHandler struct {
 	metadataLookup *handler.MetadataLookup
 }
 
-const concurrentChangesMax = 16 // most topics or partitions that one request changes concurrently
+// ConcurrentChangesMax is how many items of one request, such as topics or users, are changed at a time.
+// The metadata leader commits the changes that reach it together in one Raft entry.
+const ConcurrentChangesMax = 64
 
 // These are the election types of an ElectLeaders request. This server never carries out an unclean
 // election, because it can lose records.
@@ -57,7 +59,7 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 	defer cancel()
 
 	slices.SortStableFunc(changes, compareByPartition)
-	async.ForEach(concurrentChangesMax, len(changes), func(first int) {
+	async.ForEach(ConcurrentChangesMax, len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
 			// Skip a change that repeats the previous change's partition. The goroutine that
 			// handles the partition's first change applies all of them in order.
@@ -95,7 +97,7 @@ func (h *PlacementHandler) ElectLeaders(ctx context.Context, req *kmsg.ElectLead
 		requestErr = handler.NewError(kerr.InvalidRequest.Code,
 			fmt.Sprintf("unknown election type %d", req.ElectionType))
 	case all:
-		for _, t := range h.broker.Table().Meta.TopicsByName() {
+		for t := range h.broker.Table().Meta.TopicsByName() {
 			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
 				Topic:      t.GetName(),
 				Partitions: allPartitionNumbers(len(t.GetPartitions())),

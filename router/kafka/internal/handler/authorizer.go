@@ -85,13 +85,9 @@ func (a *Authorizer) HasClusterPermission(ctx context.Context, req kmsg.Request)
 
 // DescribableTopics returns all topics that the caller may describe.
 func (a *Authorizer) DescribableTopics(ctx context.Context) (visible []*metav1.Topic) {
-	all := a.broker.Table().Meta.TopicsByName()
-	if !a.Access.On() {
-		return all
-	}
-
-	for _, t := range all {
-		if a.CanDescribeTopic(ctx, t.GetName()) {
+	isOpen := !a.Access.On()
+	for t := range a.broker.Table().Meta.TopicsByName() {
+		if isOpen || a.CanDescribeTopic(ctx, t.GetName()) {
 			visible = append(visible, t)
 		}
 	}
