@@ -33,6 +33,27 @@ func (m *ConsumerGroupRequest) deliver(r *Replica) {
 	r.coordinator.groups.handleRequest(m)
 }
 
+// ConsumerGroupRequests carries the requests of one client call for the consumer groups of one
+// coordinator. They arrive in the same loop iteration, so they share a ReadIndex request or a Raft entry.
+type ConsumerGroupRequests []ConsumerGroupRequest
+
+var _ Request = ConsumerGroupRequests(nil)
+
+// Fail implements Request.
+func (m ConsumerGroupRequests) Fail(err error) {
+	for i := range m {
+		m[i].Fail(err)
+	}
+}
+
+func (ConsumerGroupRequests) wakeMode() wakeMode { return wakesUntilServed }
+
+func (m ConsumerGroupRequests) deliver(r *Replica) {
+	for i := range m {
+		m[i].deliver(r)
+	}
+}
+
 // isOffsetMonitoringRequest reports whether the request comes from the cluster's own monitoring,
 // which periodically reads all committed offsets. Such a request must not wake a quiesced (idle)
 // Raft group.

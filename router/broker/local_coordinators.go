@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"iter"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -15,24 +16,42 @@ import (
 // Coordinate passes a request to the coordinator of a consumer group. The request fails immediately
 // if the coordinator is on another node.
 func (d *Local) Coordinate(group string, r coordinator.Request) {
-	t := d.Table()
-	p, ok := t.Meta.CoordinatorOf(group)
-	if !ok {
-		r.Refuse(request.NoCoordinators())
-		return
-	}
-
-	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.deps.Routes.FindLeader(t, g, request.Origin{NoForward: true})
+	g, err := d.localCoordinatorOf(group)
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
+	d.deps.Backend.Dispatch(dispatch.Routed{Group: g, Msg: &actors.ConsumerGroupRequest{Request: r}})
+}
 
-	d.deps.Backend.Dispatch(dispatch.Routed{
-		Group: to.LocalReplica.Group,
-		Msg:   &actors.ConsumerGroupRequest{Request: r},
-	})
+// CoordinateEach is like Coordinate, for many consumer groups. Each coordinator gets its requests in one
+// message, so that it confirms its leadership or writes to its log once for all of them.
+func (d *Local) CoordinateEach(requests iter.Seq2[string, coordinator.Request]) {
+	batches := map[raftcore.GroupID]actors.ConsumerGroupRequests{}
+	for group, r := range requests {
+		if g, err := d.localCoordinatorOf(group); err != nil {
+			r.Refuse(err)
+		} else {
+			batches[g] = append(batches[g], actors.ConsumerGroupRequest{Request: r})
+		}
+	}
+
+	for g, batch := range batches { // coordinators are independent, so the order does not matter
+		d.deps.Backend.Dispatch(dispatch.Routed{Group: g, Msg: batch})
+	}
+}
+
+// localCoordinatorOf returns the Raft group that coordinates a consumer group, if this node leads it.
+func (d *Local) localCoordinatorOf(group string) (raftcore.GroupID, error) {
+	t := d.Table()
+	p, ok := t.Meta.CoordinatorOf(group)
+	if !ok {
+		return 0, request.NoCoordinators()
+	}
+
+	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
+	_, err := d.deps.Routes.FindLeader(t, g, request.Origin{NoForward: true})
+	return g, err
 }
 
 // CoordinateAll calls newRequest once for each consumer group coordinator that this node leads, and

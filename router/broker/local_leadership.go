@@ -1,12 +1,19 @@
 package broker
 
 import (
+	"context"
 	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 )
+
+// AwaitLeader waits until this node knows a leader of p, or ctx ends.
+func (d *Local) AwaitLeader(ctx context.Context, p *metav1.Partition) {
+	d.deps.AwaitTable(ctx, func(*dispatch.Table) bool { return d.Partition(p).Node != 0 })
+}
 
 // ReasonToLeave returns why the leadership of p would return to its current leader if node n had it. It
 // returns ReasonUnknown if n is as good a leader.

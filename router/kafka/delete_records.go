@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/audit"
@@ -13,8 +14,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// deleteRecords deletes the records before the given offsets. It handles the partitions
-// sequentially, because each deletion is one small Raft entry.
+// concurrentDeletionsMax is how many partitions of one request share the fsyncs of their deletions.
+const concurrentDeletionsMax = 128
+
+// deleteRecords deletes the records before the given offsets.
 func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, recordRequestTimeout(req.TimeoutMillis))
 	defer cancel()
@@ -26,18 +29,23 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 		func(p kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition })
 
 	resp := kmsg.NewPtrDeleteRecordsResponse()
+	var deletions []func()
 	for _, t := range topics {
 		topic := kmsg.NewDeleteRecordsResponseTopic()
 		topic.Topic = t.Topic
-		for _, p := range t.Partitions {
-			got := kmsg.NewDeleteRecordsResponseTopicPartition()
-			got.Partition = p.Partition
-			got.LowWatermark, got.ErrorCode = h.deletePartitionRecords(ctx, req, t.Topic, p)
-			topic.Partitions = append(topic.Partitions, got)
-		}
+		topic.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
 		resp.Topics = append(resp.Topics, topic)
+
+		for i, p := range t.Partitions {
+			got := &topic.Partitions[i]
+			got.Partition = p.Partition
+			deletions = append(deletions, func() {
+				got.LowWatermark, got.ErrorCode = h.deletePartitionRecords(ctx, req, t.Topic, p)
+			})
+		}
 	}
 
+	async.ForEach(concurrentDeletionsMax, len(deletions), func(i int) { deletions[i]() })
 	return resp
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -37,10 +38,7 @@ const metadataBytesPerPartition = 256
 // connect to leader -1 instead of retrying. This covers leadership transfers, which take a few
 // milliseconds and are common after a topic is created. The wait is short because it also delays
 // the connection's later responses.
-const (
-	leaderWaitMax      = 100 * time.Millisecond
-	leaderPollInterval = 5 * time.Millisecond
-)
+const leaderWaitMax = 100 * time.Millisecond
 
 // metadata returns the available brokers and the partition leaders.
 func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Response {
@@ -93,18 +91,16 @@ func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Top
 // awaitLeader waits until a partition has a leader or the deadline has passed, and returns the
 // partition's state.
 func awaitLeader(ctx context.Context, b *broker.Local, p *metav1.Partition, deadline time.Time) broker.Partition {
-	for {
-		partition := b.Partition(p)
-		if partition.Node != 0 || !time.Now().Before(deadline) {
-			return partition
-		}
-
-		select {
-		case <-time.After(leaderPollInterval):
-		case <-ctx.Done():
-			return partition
-		}
+	partition := b.Partition(p)
+	if partition.Node != 0 {
+		return partition
 	}
+
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+
+	b.AwaitLeader(ctx, p)
+	return b.Partition(p)
 }
 
 // resolveTopics returns the requested topics without duplicates, and an error entry for each topic
@@ -114,6 +110,7 @@ func (h *metadataHandler) resolveTopics(
 ) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
 	create := h.autoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4)
 	seen := map[any]bool{}
+	var lookups, creations []*requestedMetadata
 	for _, want := range req.Topics {
 		// The ID takes precedence, because the Java client sends an empty name with it. Before
 		// version 12, Kafka has no lookup by ID.
@@ -134,16 +131,33 @@ func (h *metadataHandler) resolveTopics(
 		}
 
 		seen[key] = true
+		l := &requestedMetadata{want, t, err}
+		lookups = append(lookups, l)
 		if want.Topic != nil && create && reason.FromError(err) == reason.UnknownTopic {
-			t, err = h.topicHandler.AutoCreateAndAudit(ctx, *want.Topic)
+			creations = append(creations, l)
 		}
-		if err == nil {
-			topics = append(topics, t)
+	}
+
+	async.ForEach(admin.ConcurrentChangesMax, len(creations), func(i int) {
+		l := creations[i]
+		l.topic, l.err = h.topicHandler.AutoCreateAndAudit(ctx, *l.want.Topic)
+	})
+
+	for _, l := range lookups {
+		if l.err == nil {
+			topics = append(topics, l.topic)
 			continue
 		}
-		missing = append(missing, h.describeMissingTopic(ctx, want, err, req.IncludeTopicAuthorizedOperations))
+		missing = append(missing, h.describeMissingTopic(ctx, l.want, l.err, req.IncludeTopicAuthorizedOperations))
 	}
 	return topics, missing
+}
+
+// requestedMetadata is a requested topic and the result of its lookup or creation.
+type requestedMetadata struct {
+	want  kmsg.MetadataRequestTopic
+	topic *metav1.Topic
+	err   error
 }
 
 // describeMissingTopic builds the Metadata entry of a topic whose lookup or creation failed with

@@ -1435,7 +1435,10 @@ func (x *ChangeRulesResponse) GetRevision() uint64 {
 type ListRulesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Lists only the ACLs for this principal. Empty means all ACLs.
-	Principal     string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	// Revision of the users and ACLs that the caller already has. If it is the current one, the response
+	// may set unchanged instead of listing the ACLs.
+	KnownRevision *uint64 `protobuf:"varint,2,opt,name=known_revision,json=knownRevision,proto3,oneof" json:"known_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1477,11 +1480,20 @@ func (x *ListRulesRequest) GetPrincipal() string {
 	return ""
 }
 
+func (x *ListRulesRequest) GetKnownRevision() uint64 {
+	if x != nil && x.KnownRevision != nil {
+		return *x.KnownRevision
+	}
+	return 0
+}
+
 // ListRulesResponse lists ACLs.
 type ListRulesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ACLs, sorted by principal and then by resource.
-	Rules         []*AccessRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	Rules []*AccessRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	// True if rules is omitted, because ListRulesRequest.known_revision is current.
+	Unchanged     bool `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1521,6 +1533,13 @@ func (x *ListRulesResponse) GetRules() []*AccessRule {
 		return x.Rules
 	}
 	return nil
+}
+
+func (x *ListRulesResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 // ExplainAccessRequest describes the operation to check.
@@ -1924,11 +1943,14 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x05added\x18\x01 \x01(\rR\x05added\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\rR\aremoved\x12=\n" +
 	"\rremoved_rules\x18\x03 \x03(\v2\x18.multiraft.v1.AccessRuleR\fremovedRules\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"0\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"o\n" +
 	"\x10ListRulesRequest\x12\x1c\n" +
-	"\tprincipal\x18\x01 \x01(\tR\tprincipal\"C\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12*\n" +
+	"\x0eknown_revision\x18\x02 \x01(\x04H\x00R\rknownRevision\x88\x01\x01B\x11\n" +
+	"\x0f_known_revision\"a\n" +
 	"\x11ListRulesResponse\x12.\n" +
-	"\x05rules\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x05rules\"\xab\x01\n" +
+	"\x05rules\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x05rules\x12\x1c\n" +
+	"\tunchanged\x18\x02 \x01(\bR\tunchanged\"\xab\x01\n" +
 	"\x14ExplainAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x12\n" +
@@ -2064,6 +2086,7 @@ func file_multiraft_v1_access_proto_init() {
 	}
 	file_multiraft_v1_access_proto_msgTypes[2].OneofWrappers = []any{}
 	file_multiraft_v1_access_proto_msgTypes[17].OneofWrappers = []any{}
+	file_multiraft_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	file_multiraft_v1_access_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

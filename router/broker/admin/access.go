@@ -12,13 +12,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/audit"
-	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/outcome"
 )
 
 // AccessAdmin manages users, ACLs and quotas.
-type AccessAdmin struct{ deps *Deps }
+type AccessAdmin struct {
+	deps    *Deps
+	changes *accessQueue
+}
 
 // commitAccessChange commits a change to the users and ACLs, and returns their previous state. The
 // build callback computes the change from the current state, and runs again if another change
@@ -26,43 +29,28 @@ type AccessAdmin struct{ deps *Deps }
 func (s *AccessAdmin) commitAccessChange(
 	ctx context.Context, h *dispatch.ReplicaHandle, build func(*metadata.Access) (*metav1.ChangeAccess, error),
 ) (*metadata.Access, error) {
-	for {
-		before := s.deps.Backend.Table().Meta.Access()
+	buildAndCheck := func(before *metadata.Access) (*metav1.ChangeAccess, error) {
 		c, err := build(before)
-		if err == nil {
-			err = cmp.Or(checkUserNames(before, c), s.checkDeniedUsers(before, c))
-		}
 		if err != nil {
 			return nil, err
 		}
+		return c, cmp.Or(checkUserNames(before, c), s.checkDeniedUsers(before, c))
+	}
 
-		// A concurrent change to the users or ACLs cannot invalidate this lockout check. The
-		// proposed command carries the revision that was checked, and the state machine rejects the
-		// command if the revision has changed.
-		if s.deps.Config.Authorizer.LocksOut(ctx, before, c) {
-			return nil, errLastAdmin()
-		}
-
-		revision := before.Revision()
-		c.Revision = &revision
-		_, err = s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
-			Command: &metav1.Command_ChangeAccess{ChangeAccess: c},
-		})
-		if err != nil && !errors.Is(err, metadata.ErrUsersOrACLsChanged) {
-			return nil, err
-		}
-
-		// Respond only after this node has applied the change, so that a new user can log in to
-		// this node immediately.
-		visible := s.deps.CallTracker.PollUntil(ctx, func() bool {
-			return s.deps.Backend.Table().Meta.Access() != before
-		})
-		switch {
+	for isAlone := false; ; {
+		c := &accessChange{ctx: ctx, replica: h, build: buildAndCheck, isAlone: isAlone}
+		switch err := s.changes.commit(c); {
 		case err == nil:
-			audit.SetAccessChange(ctx, before, c)
-			return before, nil
-		case !visible:
-			return nil, cmp.Or(ctx.Err(), flow.ErrStopping())
+			request.RecordEffect(ctx)
+			audit.SetAccessChange(ctx, c.before, c.change)
+			return c.before, nil
+		case ctx.Err() != nil:
+			return nil, err
+		case errors.Is(err, metadata.ErrUsersOrACLsChanged):
+		case c.wasMerged && !outcome.IsUnknown(err):
+			isAlone = true // the error may belong to another change
+		default:
+			return nil, err
 		}
 	}
 }
@@ -79,9 +67,7 @@ func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (re
 		return err
 	}
 
-	s.deps.CallTracker.PollUntil(ctx, func() bool {
-		return s.deps.Backend.Table().Meta.Access().Revision() >= revision
-	})
+	s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool { return meta.Access().Revision() >= revision })
 	return nil
 }
 

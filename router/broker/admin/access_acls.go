@@ -168,9 +168,13 @@ func (s *AccessAdmin) ListRules(
 	ctx context.Context, req *multiraftv1.ListRulesRequest,
 ) (*multiraftv1.ListRulesResponse, error) {
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
-		list := a.Rules().List()
-		if req.GetPrincipal() != "" {
-			list = a.Rules().Of(req.GetPrincipal())
+		if req.KnownRevision != nil && req.GetKnownRevision() == a.Revision() {
+			return &multiraftv1.ListRulesResponse{Unchanged: true}
+		}
+
+		list := a.Rules().Of(req.GetPrincipal())
+		if req.GetPrincipal() == "" {
+			list = a.Rules().List()
 		}
 
 		resp := &multiraftv1.ListRulesResponse{}

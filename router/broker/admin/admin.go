@@ -63,7 +63,7 @@ func New(d *Deps) *Admin {
 		Placement: &PlacementAdmin{deps: d},
 		Packs:     &PackAdmin{deps: d},
 		Nodes:     &NodeAdmin{deps: d, removalSlot: make(chan struct{}, 1)},
-		Access:    &AccessAdmin{deps: d},
+		Access:    &AccessAdmin{deps: d, changes: &accessQueue{deps: d}},
 	}
 	a.Local = &Local{deps: d, admin: a}
 	return a

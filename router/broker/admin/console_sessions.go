@@ -42,8 +42,8 @@ func (s *AccessAdmin) SignOut(
 		return nil, err
 	}
 
-	s.deps.CallTracker.PollUntil(ctx, func() bool {
-		return s.deps.Backend.Table().Meta.SignOutCount() >= resp.GetCount()
+	s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		return meta.SignOutCount() >= resp.GetCount()
 	})
 	return resp, nil
 }

@@ -19,18 +19,20 @@ func (d *Local) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, erro
 	return d.admin.Access.ListUsers(access.ContextWithoutCaller(ctx), &multiraftv1.ListUsersRequest{})
 }
 
-// Rules lists all ACLs.
-func (d *Local) Rules(ctx context.Context) (all []acl.Rule, err error) {
-	resp, err := d.admin.Access.ListRules(access.ContextWithoutCaller(ctx), &multiraftv1.ListRulesRequest{})
+// Rules returns all ACLs. The metadata leader sends them only if this node's copy is out of date.
+func (d *Local) Rules(ctx context.Context) (*acl.Rules, error) {
+	local := d.deps.Backend.Table().Meta.Access()
+	resp, err := d.admin.Access.ListRules(access.ContextWithoutCaller(ctx),
+		&multiraftv1.ListRulesRequest{KnownRevision: new(local.Revision())})
 	if err != nil {
 		return nil, err
 	}
+	if resp.GetUnchanged() {
+		return local.Rules(), nil
+	}
 
 	listed, err := parseACLs(resp.GetRules())
-	for _, r := range listed {
-		all = append(all, metadata.RuleFromProto(r))
-	}
-	return all, err
+	return acl.New(metadata.RulesFromProto(listed)), err
 }
 
 // CheckAcceptsACLs returns an error if the cluster neither enforces nor prepares ACLs.

@@ -128,8 +128,8 @@ func (d *Local) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*meta
 	}
 
 	// Wait until the change is visible on this node, so that the client's next request sees it.
-	d.deps.CallTracker.PollUntil(ctx, func() bool {
-		now, ok := d.deps.Backend.Table().Meta.Topic(t.GetTopicId())
+	d.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		now, ok := meta.Topic(t.GetTopicId())
 		return !ok || hasResult(now.GetConfig()) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
 	return nil
@@ -167,8 +167,8 @@ func (d *Local) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, part
 
 	// Wait until this node has applied the change, so that the client's next request sees the new
 	// partitions.
-	d.deps.CallTracker.PollUntil(ctx, func() bool {
-		now, ok := d.deps.Backend.Table().Meta.Topic(t.GetTopicId())
+	d.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		now, ok := meta.Topic(t.GetTopicId())
 		return !ok || len(now.GetPartitions()) >= int(partitions)
 	})
 	if resp.GetUnchanged() {

@@ -7,6 +7,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -45,8 +46,8 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.ReplicaH
 
 	// The next caller must see this removal. The removal has succeeded even if the wait is cut
 	// short.
-	s.deps.CallTracker.PollUntil(ctx, func() bool {
-		_, removed := s.deps.Backend.Table().Meta.Removed(raftcore.NodeID(c.GetNodeId()))
+	s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		_, removed := meta.Removed(raftcore.NodeID(c.GetNodeId()))
 		return removed
 	})
 	return nil

@@ -171,8 +171,8 @@ func (s *PlacementAdmin) proposeTargetReplicas(
 // awaitMoveApplied waits until this node has applied the command that started the partition move
 // with the given ID.
 func (s *PlacementAdmin) awaitMoveApplied(ctx context.Context, g raftcore.GroupID, moveID uint64) bool {
-	return s.deps.CallTracker.PollUntil(ctx, func() bool {
-		latest, ok := s.deps.Backend.Table().Meta.LatestTarget(g)
+	return s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		latest, ok := meta.LatestTarget(g)
 		return !ok || latest >= moveID
 	})
 }

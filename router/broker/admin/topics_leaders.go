@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -9,6 +10,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// The pause between two queries for the leaders of a topic doubles within these bounds.
+const (
+	leaderQueryPauseMin = 10 * time.Millisecond
+	leaderQueryPauseMax = 200 * time.Millisecond
 )
 
 // withResponseMargin returns a context that ends shortly before ctx, so that a response is still in time.
@@ -33,31 +40,37 @@ func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool
 		leaderless[p.GetGroupId()] = p
 	}
 
-	return s.deps.CallTracker.PollUntil(ctx, func() bool {
-		s.removePartitionsWithLeader(ctx, leaderless)
-		here, _ := s.deps.Backend.Table().Meta.Topic(topic.GetTopicId())
+	isReady := func(t *dispatch.Table) bool {
+		maps.DeleteFunc(leaderless, func(g uint64, _ *metav1.Partition) bool {
+			h, ok := t.Replica(raftcore.GroupID(g))
+			return ok && h.Status.Load() != nil && h.Status.Load().Leader != 0
+		})
+
+		here, _ := t.Meta.Topic(topic.GetTopicId())
 		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
-	})
+	}
+
+	// A local replica reports its leader at once. For the other partitions, the peers must be asked.
+	for pause := leaderQueryPauseMin; ; pause = min(2*pause, leaderQueryPauseMax) {
+		pauseCtx, cancel := context.WithTimeout(ctx, pause)
+		ready := s.deps.AwaitTable(pauseCtx, isReady)
+		cancel()
+
+		if ready || ctx.Err() != nil || s.deps.CallTracker.DrainStartedCtx.Err() != nil {
+			return ready
+		}
+		s.removePartitionsWithLeader(ctx, leaderless)
+	}
 }
 
-// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
+// removePartitionsWithLeader deletes from the leaderless map the partitions whose leader a peer knows.
 func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
-	t := s.deps.Backend.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
-		if st := s.deps.Status.LocalReplicaStatus(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
-			delete(leaderless, g)
-			continue
-		}
-
 		unknown[g] = partitionToResolve(p)
 	}
 
-	if len(unknown) == 0 {
-		return
-	}
-
-	s.deps.Status.FillLeadersFromPeers(ctx, t, unknown)
+	s.deps.Status.FillLeadersFromPeers(ctx, s.deps.Backend.Table(), unknown)
 	for g, info := range unknown {
 		if info.GetLeader() != 0 {
 			delete(leaderless, g)

@@ -34,8 +34,8 @@ var errBuildNotReported = reason.Errorf(reason.UpgradeIncomplete,
 
 func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.ReplicaHandle) (raftcore.Version, error) {
 	// If all nodes have just restarted, the metadata still shows their earlier builds, and no upgrade.
-	isRegistered := s.deps.CallTracker.PollUntil(ctx, func() bool {
-		self, _ := s.deps.Backend.Table().Meta.Node(s.deps.Backend.Node())
+	isRegistered := s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		self, _ := meta.Node(s.deps.Backend.Node())
 		return self.GetStartNumber() >= s.deps.Config.NodeStartNumber
 	})
 	if !isRegistered {

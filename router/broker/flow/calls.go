@@ -135,7 +135,8 @@ func (c *CallTracker) Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // PollUntil calls done with exponential backoff until done returns true. PollUntil returns false if
-// ctx ends or the node begins to stop first.
+// ctx ends or the node begins to stop first. It is for retries and for the state of other nodes. A call
+// that waits for this node's metadata or for a leader uses request.Deps.AwaitTable.
 func (c *CallTracker) PollUntil(ctx context.Context, done func() bool) bool {
 	for pause := pollIntervalMin; ; pause = min(2*pause, pollIntervalMax) {
 		if done() {

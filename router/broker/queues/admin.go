@@ -65,8 +65,8 @@ func changeQueue[T any](
 	ctx, cancel := withPartOfDeadline(ctx, localMetadataWaitMax)
 	defer cancel()
 
-	s.deps.CallTracker.PollUntil(ctx, func() bool {
-		g, _ := s.meta().ShareGroup(req.GetGroup())
+	s.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		g, _ := meta.ShareGroup(req.GetGroup())
 		return showsChange(g)
 	})
 	return resp, nil

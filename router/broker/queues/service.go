@@ -175,8 +175,8 @@ func awaitMetadata[T any](ctx context.Context, s *Service, lookup func(*dispatch
 	ctx, cancel := context.WithTimeout(ctx, metadataLagMax)
 	defer cancel()
 
-	s.deps.CallTracker.PollUntil(ctx, func() bool {
-		v, err = lookup(s.deps.Backend.Table())
+	s.deps.AwaitTable(ctx, func(t *dispatch.Table) bool {
+		v, err = lookup(t)
 		return err == nil
 	})
 	return v, err

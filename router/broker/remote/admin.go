@@ -10,6 +10,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/broker/request"
@@ -143,8 +144,8 @@ func (a *Admin) proposeClaim(ctx context.Context, h *dispatch.ReplicaHandle, cla
 		return err
 	}
 
-	if !a.deps.CallTracker.PollUntil(ctx, func() bool {
-		now := storage.Metadata().RemoteStorage()
+	if !a.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool {
+		now := meta.RemoteStorage()
 		return now.GetRevision() > claimed.GetRevision() && !now.GetIsClaiming()
 	}) {
 		return reason.Errorf(reason.ReplicaFailed, "the claim is recorded, but the bucket does not show it yet. "+

@@ -5,6 +5,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -45,6 +46,6 @@ func (m *Monitor) propose(ctx context.Context, h *dispatch.ReplicaHandle, comman
 		return err
 	}
 
-	m.deps.CallTracker.PollUntil(ctx, func() bool { return m.storage.Metadata() != before })
+	m.deps.AwaitMetadata(ctx, func(meta *metadata.State) bool { return meta != before })
 	return nil
 }

@@ -45,7 +45,7 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 		err = f.validate()
 	}
 
-	var all []acl.Rule
+	var all *acl.Rules
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
@@ -55,7 +55,9 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 	}
 
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
-	resp.Resources = groupACLsByResourcePattern(withKafkaTypes(f.selectMatching(all)))
+	if err == nil {
+		resp.Resources = groupACLsByResourcePattern(withKafkaTypes(newACLIndex(all, 1).selectMatching(f)))
+	}
 	return resp
 }
 
@@ -176,11 +178,16 @@ func (h *SecurityHandler) CreateACLs(ctx context.Context, req *kmsg.CreateACLsRe
 func (h *SecurityHandler) DeleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	err := h.authorizeACLChange(ctx, req)
-	var all, gone []acl.Rule
+	var all *acl.Rules
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
+	if err != nil {
+		all = new(acl.Rules)
+	}
 
+	var gone []acl.Rule
+	index := newACLIndex(all, len(req.Filters))
 	matched := make([][]acl.Rule, len(req.Filters))
 	errs := make([]error, len(req.Filters))
 	selected := map[acl.Rule]bool{}
@@ -190,7 +197,7 @@ func (h *SecurityHandler) DeleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 		}
 		errs[i] = f.validate()
 		if errs[i] == nil {
-			matched[i] = f.selectMatching(all)
+			matched[i] = index.selectMatching(f)
 		}
 
 		for _, rule := range matched[i] {
@@ -232,21 +239,4 @@ func toDeletedACLResults(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultM
 		all = append(all, acl)
 	}
 	return all
-}
-
-// selectMatching returns the ACLs that match the filter.
-func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
-	// CreateAcls stores hosts in canonical form, but the filter may use the client's original
-	// spelling. Match both spellings.
-	canonical := f
-	if host, _, err := acl.ParseHost(handler.StringOrEmpty(f.host)); err == nil {
-		canonical.host = &host
-	}
-
-	for _, r := range rules {
-		if f.matches(r) || canonical.matches(r) {
-			matching = append(matching, r)
-		}
-	}
-	return matching
 }

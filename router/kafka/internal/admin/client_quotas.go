@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/accessspec"
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
@@ -144,6 +145,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 		mentions[quotaEntityKey(e)]++
 	}
 
+	var changes []func()
 	for _, e := range req.Entries {
 		key := quotaEntityKey(e)
 		if mentions[key] == 0 {
@@ -164,8 +166,11 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 		if denied != nil {
 			err = denied
 		}
-		if err == nil && !req.ValidateOnly && len(e.Ops) > 0 {
-			err = h.broker.AlterQuota(ctx, change)
+		if i := len(resp.Entries); err == nil && !req.ValidateOnly && len(e.Ops) > 0 {
+			changes = append(changes, func() {
+				err := mapSecurityError(h.broker.AlterQuota(ctx, change))
+				resp.Entries[i].ErrorCode, resp.Entries[i].ErrorMessage = handler.CodeWithMessage(err)
+			})
 		}
 
 		got := kmsg.NewAlterClientQuotasResponseEntry()
@@ -176,6 +181,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 		resp.Entries = append(resp.Entries, got)
 	}
 
+	async.ForEach(ConcurrentChangesMax, len(changes), func(i int) { changes[i]() })
 	return resp
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -117,14 +118,22 @@ func (h *ConfigHandler) alterResources(ctx context.Context, req kmsg.Request, up
 	}
 
 	errs := make([]error, len(updates))
+	var independent []int
 	for i, u := range updates {
-		if mentions[u.configResource] > 1 {
+		switch {
+		case mentions[u.configResource] > 1:
 			errs[i] = invalidConfigRequestError("the request lists the same topic, group or broker more than once")
-		} else {
+		case u.resourceType == kmsg.ConfigResourceTypeBroker: // all brokers have the same settings
 			errs[i] = h.alterResource(ctx, req, u)
+		default:
+			independent = append(independent, i)
 		}
 	}
 
+	async.ForEach(ConcurrentChangesMax, len(independent), func(n int) {
+		i := independent[n]
+		errs[i] = h.alterResource(ctx, req, updates[i])
+	})
 	return errs
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -129,8 +130,9 @@ func (h *SecurityHandler) AlterCredentials(
 		of(u.Name).upsert(u)
 	}
 
-	for _, name := range order {
-		err := denied
+	resp.Results = make([]kmsg.AlterUserSCRAMCredentialsResponseResult, len(order))
+	async.ForEach(ConcurrentChangesMax, len(order), func(i int) {
+		name, err := order[i], denied
 		if err == nil {
 			err = changes[name].err
 		}
@@ -143,11 +145,10 @@ func (h *SecurityHandler) AlterCredentials(
 			})
 		}
 
-		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
+		result := &resp.Results[i]
 		result.User = name
 		result.ErrorCode, result.ErrorMessage = handler.CodeWithMessage(mapSecurityError(err))
-		resp.Results = append(resp.Results, result)
-	}
+	})
 
 	return resp
 }

@@ -65,7 +65,7 @@ func changeTopics(
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
 
-	async.ForEach(concurrentChangesMax, len(errs), func(i int) {
+	async.ForEach(ConcurrentChangesMax, len(errs), func(i int) {
 		if errs[i] == nil {
 			errs[i] = mapAdminError(ctx.Err())
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -30,23 +31,26 @@ func groupTypeOf(g coordinator.GroupDescription) string {
 	return groupTypeClassic
 }
 
-// describeGroup authorizes req on a consumer group, and returns the coordinator's description of
-// the consumer group. It fails if req has named the consumer group too often, which mentions keeps
-// track of.
-func (h *Handler) describeGroup(
-	ctx context.Context, req kmsg.Request, group string, mentions handler.RepeatCounter[string],
-) (coordinator.GroupDescription, error) {
-	if err := mentions.Add(group); err != nil {
-		return coordinator.GroupDescription{}, err
+// describeGroups authorizes req on each consumer group, and returns the coordinators' descriptions in the
+// same order. It fails a consumer group that is named too often.
+func (h *Handler) describeGroups(
+	ctx context.Context, req kmsg.Request, groups []string,
+) (calls []*groupCall[coordinator.GroupDescription]) {
+	mentions := handler.RepeatCounter[string]{}
+	for _, group := range groups {
+		c := &groupCall[coordinator.GroupDescription]{group: group, err: mentions.Add(group)}
+		if c.err == nil {
+			c.err = h.authorizeAndValidateGroup(ctx, req, group)
+		}
+
+		c.build = func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
+			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
+		}
+		calls = append(calls, c)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
-	defer cancel()
-
-	return authorizeAndCallCoordinator(ctx, h, req, group,
-		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
-			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
-		})
+	callCoordinators(ctx, h, calls)
+	return calls
 }
 
 // checkACLsCurrent returns a retriable error if the node cannot evaluate the caller's ACLs at the
@@ -62,9 +66,8 @@ func (h *Handler) checkACLsCurrent(ctx context.Context) error {
 // see them.
 func (h *Handler) DescribeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
-	mentions := handler.RepeatCounter[string]{}
-	for _, group := range req.Groups {
-		d, err := h.describeGroup(ctx, req, group, mentions)
+	for _, c := range h.describeGroups(ctx, req, req.Groups) {
+		group, d, err := c.group, c.value, c.err
 		got := kmsg.NewDescribeGroupsResponseGroup()
 		got.Group = group
 		switch {
@@ -189,36 +192,46 @@ func listGroupsFilter(names []string) func(string) bool {
 	return func(name string) bool { return len(wanted) == 0 || wanted[strings.ToLower(name)] }
 }
 
+// concurrentQueueDeletionsMax is how many share groups one request deletes at a time.
+const concurrentQueueDeletionsMax = 32
+
 // DeleteGroups deletes consumer groups and share groups that have no members. A group that the
 // request names more than once gets one result.
 func (h *Handler) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
-	resp := kmsg.NewPtrDeleteGroupsResponse()
-	seen := map[string]bool{}
+	positions := map[string]int{}
+	var queues []string
+	var calls []*groupCall[struct{}]
 	for _, group := range req.Groups {
-		if seen[group] {
+		if _, isRepeated := positions[group]; isRepeated {
 			continue
 		}
 
-		seen[group] = true
+		positions[group] = len(positions)
 		if h.broker.Table().Meta.IsQueueName(group) {
-			resp.Groups = append(resp.Groups, h.shareGroups.Delete(ctx, req, group))
+			queues = append(queues, group)
 			continue
 		}
 
-		err := h.authorizeAndValidateGroup(ctx, req, group)
-		if err == nil {
-			err = callCoordinatorWithoutResult(ctx, h, group, func(reply func(error)) coordinator.Request {
-				return &coordinator.DeleteGroupRequest{Group: group, Reply: reply}
-			})
+		c := &groupCall[struct{}]{group: group, err: h.authorizeAndValidateGroup(ctx, req, group)}
+		c.build = func(reply func(struct{}, error)) coordinator.Request {
+			return &coordinator.DeleteGroupRequest{Group: group, Reply: func(err error) { reply(struct{}{}, err) }}
 		}
+		calls = append(calls, c)
+	}
 
-		got := kmsg.NewDeleteGroupsResponseGroup()
-		got.Group = group
-		got.ErrorCode = handler.CodeForGroup(err)
-		if err != nil {
-			got.ErrorMessage = new(err.Error())
+	resp := kmsg.NewPtrDeleteGroupsResponse()
+	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(positions))
+	async.ForEach(concurrentQueueDeletionsMax, len(queues), func(i int) {
+		resp.Groups[positions[queues[i]]] = h.shareGroups.Delete(ctx, req, queues[i])
+	})
+
+	callCoordinators(ctx, h, calls)
+	for _, c := range calls {
+		got := &resp.Groups[positions[c.group]]
+		got.Group, got.ErrorCode = c.group, handler.CodeForGroup(c.err)
+		if c.err != nil {
+			got.ErrorMessage = new(c.err.Error())
 		}
-		resp.Groups = append(resp.Groups, got)
 	}
 	return resp
 }
@@ -238,7 +251,8 @@ func (h *Handler) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteReques
 func (h *Handler) deleteOffsets(
 	ctx context.Context, req *kmsg.OffsetDeleteRequest,
 ) (topics []kmsg.OffsetDeleteResponseTopic, err error) {
-	d, err := h.describeGroup(ctx, req, req.Group, handler.RepeatCounter[string]{})
+	described := h.describeGroups(ctx, req, []string{req.Group})[0]
+	d, err := described.value, described.err
 	switch {
 	case err != nil:
 		return nil, err

@@ -197,10 +197,9 @@ func (h *Handler) DescribeConsumerGroups(
 	ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest,
 ) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
-	mentions := handler.RepeatCounter[string]{}
-	for _, group := range req.Groups {
+	for _, c := range h.describeGroups(ctx, req, req.Groups) {
 		got := kmsg.NewConsumerGroupDescribeResponseGroup()
-		d, err := h.describeGroup(ctx, req, group, mentions)
+		group, d, err := c.group, c.value, c.err
 		if err == nil && !d.UsesServerSideAssignment {
 			err = coordinator.ErrUnknownGroup
 		}

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -80,6 +81,53 @@ func callCoordinator[T any](
 	}
 
 	return none, auditCoordinatorError(ctx, group, errNoCoordinatorResponse)
+}
+
+// groupCall is the call to the coordinator for one of the consumer groups in a request.
+type groupCall[T any] struct {
+	group string
+	build func(reply func(T, error)) coordinator.Request
+	value T
+	err   error
+}
+
+// callCoordinators is callCoordinator for many consumer groups, with one round trip to each coordinator.
+// It skips the calls that have an error already, and waits for at most coordinatorTimeout.
+func callCoordinators[T any](ctx context.Context, h *Handler, calls []*groupCall[T]) {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+
+	type result struct {
+		call  *groupCall[T]
+		value T
+		err   error
+	}
+
+	calls = slices.DeleteFunc(slices.Clone(calls), func(c *groupCall[T]) bool { return c.err != nil })
+	results := make(chan result, len(calls))
+	h.broker.CoordinateEach(func(yield func(string, coordinator.Request) bool) {
+		for _, c := range calls {
+			c.err = errNoCoordinatorResponse
+			if !yield(c.group, c.build(func(v T, err error) { results <- result{c, v, err} })) {
+				return
+			}
+		}
+	})
+
+	for left := len(calls); left > 0; left-- {
+		select {
+		case r := <-results:
+			r.call.value, r.call.err = r.value, r.err
+		case <-ctx.Done():
+			left = 0
+		case <-h.broker.Stopping():
+			left = 0
+		}
+	}
+
+	for _, c := range calls {
+		c.err = auditCoordinatorError(ctx, c.group, c.err)
+	}
 }
 
 // callCoordinatorWithoutResult is callCoordinator for a request whose only result is an error. It
