@@ -159,6 +159,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r.ShortEntriesBytesMax = l.lowDiskAppendBytesMax
 	r.Raft = l.raftLimits
 	r.CatchUp = &actors.CatchUpBudget{WindowBytes: l.catchUpWindowBytes}
+	c.Writer.OnQueued = n.checkTermsOfResponsesPublished
 	c.Writer.TurnMessagesMax = l.messagesPerIterationMax
 	c.Writer.CommitBytesMax = l.storeCommitBytesMax
 	c.Controller.Plan = l.controllerLimits

@@ -29,6 +29,14 @@ func (n *node) checkTermPublished(env *raftv1.Envelope) {
 	}
 }
 
+// checkTermsOfResponsesPublished applies checkTermPublished to a write that is being queued. On a real
+// node, the Responder can send its responses before the replica's loop iteration ends.
+func (n *node) checkTermsOfResponsesPublished(w *actors.WriteRequest) {
+	for _, response := range w.PeerResponses {
+		n.checkTermPublished(response.Envelope)
+	}
+}
+
 // quiescedReadScenario reads the end offset of an idle partition, and then elects a new leader without
 // the knowledge of the old one, which stays quiesced. Random faults rarely reach that state.
 type quiescedReadScenario struct {
@@ -129,9 +137,10 @@ func (sc *quiescedReadScenario) deposeLeader() {
 	}
 
 	sim.recordFault(leaderDeposed, "%v is succeeded while group %d is quiesced", old, sc.group)
-	if !sim.eventLoop.await(electionTimeout, func() bool { return sim.leaderOf(sc.group) != old }) {
+	hasSuccessor := func() bool { return !slices.Contains([]*node{nil, old}, sim.leaderOf(sc.group)) }
+	if !sim.eventLoop.await(electionTimeout, hasSuccessor) {
 		sc.awaitReads(reads...)
-		return // the old leader has woken, and has kept its followers
+		return // the old leader has woken and kept its followers, or the vote was split
 	}
 
 	sc.writer.leader = raftcore.NodeID(sim.leaderOf(sc.group).id)
