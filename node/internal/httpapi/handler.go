@@ -25,7 +25,7 @@ const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
 	// concurrentJobWritesMax limits the responses of receives that are larger than smallJobsBytesMax.
-	concurrentJobWritesMax = 48
+	concurrentJobWritesMax = 64
 	smallJobsBytesMax      = 16 << 10
 
 	bodyBytesMax  = 8 << 20 // each record is also subject to the node's record size limit
@@ -143,15 +143,22 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.Serv
 // limitConcurrency returns a handler that runs at most cap(slots) requests at a time. It rejects
 // further requests with status 429.
 func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
+	return runInSlot(slots, serve, func(w http.ResponseWriter, r *http.Request, _ url.Values) {
+		Reject(w, r,
+			fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later",
+				r.Method, cap(slots)), http.StatusTooManyRequests)
+	})
+}
+
+// runInSlot returns a handler that calls serve with a slot, or otherwise if none is free.
+func runInSlot(slots chan struct{}, serve, otherwise queryHandler) queryHandler {
 	return func(w http.ResponseWriter, r *http.Request, q url.Values) {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 			serve(w, r, q)
 		default:
-			Reject(w, r,
-				fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later",
-					r.Method, cap(slots)), http.StatusTooManyRequests)
+			otherwise(w, r, q)
 		}
 	}
 }

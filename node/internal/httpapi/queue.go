@@ -135,8 +135,10 @@ type renewResponse struct {
 	LockMillis uint32 `json:"lock_ms"`
 }
 
-// acknowledgeRoute returns the endpoint that applies action to the receipt in the request body. It
-// uses the slots of appends, so that waiting receives cannot keep a worker from finishing a job.
+// acknowledgeRoute returns the endpoint that applies action to the receipt in the request body.
+//
+// A worker either receives or acknowledges, so both use the same slots. If those are taken, the
+// endpoint uses the slots of appends, so that waiting receives cannot keep a worker from finishing a job.
 func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAction, parameters ...string) route {
 	serve := func(w http.ResponseWriter, r *http.Request, q url.Values) {
 		r.Body = bodybudget.Filter(r.Body, func(body io.ReadCloser) io.ReadCloser {
@@ -177,7 +179,8 @@ func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAc
 		}
 	}
 
-	return route{"POST /v1/queues/{queue}/" + name, parameters, limitConcurrency(h.appendSemaphore, serve)}
+	limited := runInSlot(h.receiveSemaphore, serve, limitConcurrency(h.appendSemaphore, serve))
+	return route{"POST /v1/queues/{queue}/" + name, parameters, limited}
 }
 
 // pauseRoute returns the endpoint that stops or resumes the deliveries of a queue.
