@@ -71,6 +71,7 @@ var changingRPCs = []string{
 	multiraftv1.QueueService_RedriveDeadLetters_FullMethodName,
 	multiraftv1.QueueService_Receive_FullMethodName,
 	multiraftv1.QueueService_Acknowledge_FullMethodName,
+	multiraftv1.QueueService_AcknowledgeBatch_FullMethodName,
 	multiraftv1.TransactionAdminService_AbortTransaction_FullMethodName,
 	multiraftv1.TransactionService_InitTransactions_FullMethodName,
 	multiraftv1.TransactionService_CommitTransactionOffsets_FullMethodName,

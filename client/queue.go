@@ -161,8 +161,16 @@ func (q Queues) Acknowledge(
 func (q Queues) AcknowledgeWith(
 	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
 ) (lock time.Duration, err error) {
-	resp, err := callRPCWith(ctx, q.rpc, q.request("acknowledge a record of queue "+req.GetGroup()),
-		multiraftv1.QueueServiceClient.Acknowledge, req)
+	return q.acknowledge(ctx, req, nil)
+}
+
+// acknowledge takes the outcome of earlier attempts, which may be nil.
+func (q Queues) acknowledge(
+	ctx context.Context, req *multiraftv1.AcknowledgeRequest, earlier *callOutcome,
+) (lock time.Duration, err error) {
+	request := q.request("acknowledge a record of queue " + req.GetGroup())
+	request.outcome = earlier
+	resp, err := callRPCWith(ctx, q.rpc, request, multiraftv1.QueueServiceClient.Acknowledge, req)
 	return time.Duration(resp.GetLockMs()) * time.Millisecond, err
 }
 

@@ -37,7 +37,7 @@ func (w *worker) process(d *delivery, lock time.Duration) {
 
 	w.untrack(d)
 	req.Receipt = w.latestReceipt(d)
-	_, err := w.queues.AcknowledgeWith(w.acknowledging, req)
+	err := w.acknowledger.acknowledge(w.acknowledging, d.key.jobPartition, req)
 	switch {
 	case err == nil:
 	case isRetryRejected(err, InvalidReceipt):

@@ -117,6 +117,7 @@ func (c *Client) WorkWith(ctx context.Context, queue string, cfg WorkConfig, han
 		slots:     make(chan struct{}, cfg.Parallel),
 		running:   map[jobKey]*delivery{},
 	}
+	w.acknowledger = &acknowledger{queues: w.queues, queue: queue, waiting: map[jobPartition][]*pendingAck{}}
 	return w.run(ctx)
 }
 
@@ -147,6 +148,7 @@ type worker struct {
 	active, handling, acknowledging context.Context
 	beginShutdown                   context.CancelFunc
 
+	acknowledger    *acknowledger
 	failures        failureStreak
 	recreatedTopics []string // as of the last warning
 
@@ -156,9 +158,8 @@ type worker struct {
 }
 
 type jobKey struct {
-	topic     string
-	partition uint32
-	offset    int64
+	jobPartition
+	offset int64
 }
 
 // delivery is a record whose handler is running.
@@ -265,7 +266,7 @@ func (w *worker) track(r *multiraftv1.QueueRecord) (d *delivery, isNew bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	key := jobKey{r.GetTopic(), r.GetPartition(), r.GetOffset()}
+	key := jobKey{jobPartition{r.GetTopic(), r.GetPartition()}, r.GetOffset()}
 	d = w.running[key]
 
 	// Compare the contents too, because a disaster recovery reuses offsets.

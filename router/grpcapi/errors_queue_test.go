@@ -15,8 +15,18 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// invoke calls the unary RPC that takes req, and discards the response.
+// invoke calls the unary RPC that takes req, and discards the response. For a batch of
+// acknowledgements, it also returns the failure of the first.
 func (n *testNode) invoke(ctx context.Context, req proto.Message) error {
+	if batch, ok := req.(*v1.AcknowledgeBatchRequest); ok {
+		resp, err := n.queues().AcknowledgeBatch(ctx, batch)
+		if err != nil || resp.GetResults()[0].GetSucceeded() {
+			return err
+		}
+
+		first := resp.GetResults()[0]
+		return rpcErrorf(reason.FromName(first.GetReason()), "%s", first.GetMessage()).GRPCStatus().Err()
+	}
 	return n.clientConn.Invoke(ctx, methodByRequestType[proto.MessageName(req)], req, &emptypb.Empty{})
 }
 
@@ -55,11 +65,19 @@ func acceptRequest(group, receipt string) *v1.AcknowledgeRequest {
 	}
 }
 
+func acceptBatchRequest(group string, receipts ...string) *v1.AcknowledgeBatchRequest {
+	req := &v1.AcknowledgeBatchRequest{Group: group}
+	for _, receipt := range receipts {
+		req.Acknowledgements = append(req.Acknowledgements, acceptRequest("", receipt))
+	}
+	return req
+}
+
 // requestsToQueue returns a request for each RPC that needs an existing queue.
 func requestsToQueue(group string, topic uint64) []proto.Message {
 	return append(slices.Concat(queueSubscribers(group, "t")[2:], queuePartitionRequests(group, topic, 0)),
 		&v1.DeleteQueueRequest{Group: group}, &v1.DescribeQueueRequest{Group: group}, &v1.ReceiveRequest{Group: group},
-		&v1.RedriveDeadLettersRequest{Group: group}, acceptRequest(group, "x"))
+		&v1.RedriveDeadLettersRequest{Group: group}, acceptRequest(group, "x"), acceptBatchRequest(group, "x"))
 }
 
 func (r *rpcErrorFixture) bind(req proto.Message) (rpc string, call func() error) {
@@ -84,7 +102,7 @@ func (r *rpcErrorFixture) addQueueCases() {
 	q.addRequests(reason.UnknownTopic, append(queueSubscribers("g", "none"), queuePartitionRequests("g", 99, 0)...)...)
 	q.addRequests(reason.UnknownPartition, append(queuePartitionRequests("g", q.topicID, 1),
 		&v1.ResetQueueRequest{Group: "g", Topic: "t", Offsets: map[uint32]int64{1: 0}})...)
-	q.addRequests(reason.InvalidReceipt, acceptRequest("g", "forged"))
+	q.addRequests(reason.InvalidReceipt, acceptRequest("g", "forged"), acceptBatchRequest("g", "forged"))
 	q.addInvalidQueueCases()
 	q.addQueueNameCases()
 	q.addQueueResourceCases()
@@ -92,7 +110,7 @@ func (r *rpcErrorFixture) addQueueCases() {
 
 	partitionRequests := queuePartitionRequests("g", q.topicID, 0)
 	for _, req := range append(slices.Concat(queueSubscribers("g", "t"), partitionRequests[1:]),
-		&v1.DeleteQueueRequest{Group: "g"}, acceptRequest("g", receipt)) {
+		&v1.DeleteQueueRequest{Group: "g"}, acceptRequest("g", receipt), acceptBatchRequest("g", receipt)) {
 		q.addReplicaErrorCases(q.bind(req))
 	}
 
@@ -104,6 +122,7 @@ func (r *rpcErrorFixture) addQueueCases() {
 		q.deleteTopicAndWait(q.ctx, q.topicID, false)
 		return q.invoke(q.ctx, acceptRequest("g", receipt))
 	})
+	q.addRequests(reason.UnknownTopic, acceptBatchRequest("g", receipt))
 	r.cases = slices.Concat(r.cases, q.cases)
 }
 
@@ -121,7 +140,9 @@ func (r *rpcErrorFixture) addInvalidQueueCases() {
 		&v1.RestoreQueuePartitionRequest{Group: "g", TopicId: r.topicID, Ranges: []*v1.QueueRange{{Cause: 9}}},
 		&v1.RetryDeadRecordsRequest{Group: "g", TopicId: r.topicID, Offset: proto.Int64(-1)},
 		&v1.ReceiveRequest{Group: "g", MaxRecords: 1001},
-		&v1.AcknowledgeRequest{Group: "g"})
+		&v1.AcknowledgeRequest{Group: "g"},
+		acceptBatchRequest("g"),
+		acceptBatchRequest("g", make([]string, 1001)...))
 }
 
 func (r *rpcErrorFixture) addRedriveCases() {

@@ -595,3 +595,10 @@ func (s *Services) Acknowledge(
 ) (*multiraftv1.AcknowledgeResponse, error) {
 	return callBroker(ctx, req, s.broker.Queues.Acknowledge)
 }
+
+// AcknowledgeBatch implements QueueService.AcknowledgeBatch.
+func (s *Services) AcknowledgeBatch(
+	ctx context.Context, req *multiraftv1.AcknowledgeBatchRequest,
+) (*multiraftv1.AcknowledgeBatchResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.AcknowledgeBatch)
+}

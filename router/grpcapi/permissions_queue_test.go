@@ -17,7 +17,7 @@ import (
 // calls that would end it.
 func (g *authFixture) queuePermissionCases() []permissionCase {
 	root := g.contextAs("root")
-	g.appendValues(root, g.topicID, 0, "job")
+	g.appendValues(root, g.topicID, 0, "job", "batched job")
 	g.createQueue(root, "q", "orders")
 	g.createQueue(root, "g", "orders")
 	must(g.t, g.invoke(root, &v1.AlterQueueRequest{Group: "g", Settings: deadLettersTo("dead")}))
@@ -55,6 +55,7 @@ func (g *authFixture) queuePermissionCases() []permissionCase {
 			"alter-configs group:g", "read topic:dead", "write topic:orders"),
 		needs(&v1.ReceiveRequest{Group: "q"}, readGroup, readTopic),
 		needs(acceptRequest("q", g.receiveOne(root, "q").GetReceipt()), readGroup, readTopic),
+		needs(acceptBatchRequest("q", g.receiveOne(root, "q").GetReceipt()), readGroup, readTopic),
 	}
 }
 

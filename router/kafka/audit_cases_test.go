@@ -24,7 +24,7 @@ var nonAdminRequests = map[string]string{
 		ListClients MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
 		DescribeClusterDefaults DescribeRegistry FindCorruptPack VerifyRemoteObjects FindRemoteObject
 		ListMirrors CopyOffsets ReportMirrors
-		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge`,
+		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge AcknowledgeBatch`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments

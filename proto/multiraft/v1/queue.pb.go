@@ -2579,6 +2579,181 @@ func (x *AcknowledgeResponse) GetLockMs() uint32 {
 	return 0
 }
 
+// AcknowledgeBatchRequest acknowledges deliveries from one partition. Each succeeds or fails by itself.
+type AcknowledgeBatchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the queue.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// From 1 to 1,000 acknowledgements, whose group may be empty. One from another partition than the first
+	// valid one has the result INVALID_ARGUMENT.
+	Acknowledgements []*AcknowledgeRequest `protobuf:"bytes,2,rep,name=acknowledgements,proto3" json:"acknowledgements,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *AcknowledgeBatchRequest) Reset() {
+	*x = AcknowledgeBatchRequest{}
+	mi := &file_multiraft_v1_queue_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeBatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeBatchRequest) ProtoMessage() {}
+
+func (x *AcknowledgeBatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_queue_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeBatchRequest.ProtoReflect.Descriptor instead.
+func (*AcknowledgeBatchRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *AcknowledgeBatchRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *AcknowledgeBatchRequest) GetAcknowledgements() []*AcknowledgeRequest {
+	if x != nil {
+		return x.Acknowledgements
+	}
+	return nil
+}
+
+// AcknowledgeBatchResponse has the results of a batch.
+type AcknowledgeBatchResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each acknowledgement, in the same order.
+	Results       []*AcknowledgeResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeBatchResponse) Reset() {
+	*x = AcknowledgeBatchResponse{}
+	mi := &file_multiraft_v1_queue_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeBatchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeBatchResponse) ProtoMessage() {}
+
+func (x *AcknowledgeBatchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_queue_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeBatchResponse.ProtoReflect.Descriptor instead.
+func (*AcknowledgeBatchResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *AcknowledgeBatchResponse) GetResults() []*AcknowledgeResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// AcknowledgeResult is the result of one acknowledgement of a batch.
+type AcknowledgeResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if Acknowledge would have succeeded.
+	Succeeded bool `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// Duration of a renewed lock, in milliseconds.
+	LockMs uint32 `protobuf:"varint,2,opt,name=lock_ms,json=lockMs,proto3" json:"lock_ms,omitempty"`
+	// Machine-readable reason of a failure, listed in docs/errors.md.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Human-readable description of a failure.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeResult) Reset() {
+	*x = AcknowledgeResult{}
+	mi := &file_multiraft_v1_queue_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeResult) ProtoMessage() {}
+
+func (x *AcknowledgeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_queue_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeResult.ProtoReflect.Descriptor instead.
+func (*AcknowledgeResult) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *AcknowledgeResult) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *AcknowledgeResult) GetLockMs() uint32 {
+	if x != nil {
+		return x.LockMs
+	}
+	return 0
+}
+
+func (x *AcknowledgeResult) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AcknowledgeResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 var File_multiraft_v1_queue_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_queue_proto_rawDesc = "" +
@@ -2790,7 +2965,17 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reasonB\v\n" +
 	"\t_delay_ms\".\n" +
 	"\x13AcknowledgeResponse\x12\x17\n" +
-	"\alock_ms\x18\x01 \x01(\rR\x06lockMs*Z\n" +
+	"\alock_ms\x18\x01 \x01(\rR\x06lockMs\"}\n" +
+	"\x17AcknowledgeBatchRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12L\n" +
+	"\x10acknowledgements\x18\x02 \x03(\v2 .multiraft.v1.AcknowledgeRequestR\x10acknowledgements\"U\n" +
+	"\x18AcknowledgeBatchResponse\x129\n" +
+	"\aresults\x18\x01 \x03(\v2\x1f.multiraft.v1.AcknowledgeResultR\aresults\"|\n" +
+	"\x11AcknowledgeResult\x12\x1c\n" +
+	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x17\n" +
+	"\alock_ms\x18\x02 \x01(\rR\x06lockMs\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage*Z\n" +
 	"\tDeadCause\x12\x1a\n" +
 	"\x16DEAD_CAUSE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13DEAD_CAUSE_REJECTED\x10\x01\x12\x18\n" +
@@ -2801,7 +2986,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x1aACKNOWLEDGE_ACTION_RELEASE\x10\x02\x12\x1d\n" +
 	"\x19ACKNOWLEDGE_ACTION_REJECT\x10\x03\x12\x1c\n" +
 	"\x18ACKNOWLEDGE_ACTION_RENEW\x10\x04\x12\x1d\n" +
-	"\x19ACKNOWLEDGE_ACTION_RETURN\x10\x052\x92\n" +
+	"\x19ACKNOWLEDGE_ACTION_RETURN\x10\x052\xf5\n" +
 	"\n" +
 	"\fQueueService\x12R\n" +
 	"\vCreateQueue\x12 .multiraft.v1.CreateQueueRequest\x1a!.multiraft.v1.CreateQueueResponse\x12O\n" +
@@ -2820,7 +3005,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x10ClearQueueLosses\x12%.multiraft.v1.ClearQueueLossesRequest\x1a&.multiraft.v1.ClearQueueLossesResponse\x12g\n" +
 	"\x12RedriveDeadLetters\x12'.multiraft.v1.RedriveDeadLettersRequest\x1a(.multiraft.v1.RedriveDeadLettersResponse\x12F\n" +
 	"\aReceive\x12\x1c.multiraft.v1.ReceiveRequest\x1a\x1d.multiraft.v1.ReceiveResponse\x12R\n" +
-	"\vAcknowledge\x12 .multiraft.v1.AcknowledgeRequest\x1a!.multiraft.v1.AcknowledgeResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
+	"\vAcknowledge\x12 .multiraft.v1.AcknowledgeRequest\x1a!.multiraft.v1.AcknowledgeResponse\x12a\n" +
+	"\x10AcknowledgeBatch\x12%.multiraft.v1.AcknowledgeBatchRequest\x1a&.multiraft.v1.AcknowledgeBatchResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
 	file_multiraft_v1_queue_proto_rawDescOnce sync.Once
@@ -2835,7 +3021,7 @@ func file_multiraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_multiraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_multiraft_v1_queue_proto_goTypes = []any{
 	(DeadCause)(0),                         // 0: multiraft.v1.DeadCause
 	(AcknowledgeAction)(0),                 // 1: multiraft.v1.AcknowledgeAction
@@ -2872,22 +3058,25 @@ var file_multiraft_v1_queue_proto_goTypes = []any{
 	(*QueueRecord)(nil),                    // 32: multiraft.v1.QueueRecord
 	(*AcknowledgeRequest)(nil),             // 33: multiraft.v1.AcknowledgeRequest
 	(*AcknowledgeResponse)(nil),            // 34: multiraft.v1.AcknowledgeResponse
-	nil,                                    // 35: multiraft.v1.Queue.SettingsEntry
-	nil,                                    // 36: multiraft.v1.Queue.DefaultsEntry
-	nil,                                    // 37: multiraft.v1.CreateQueueRequest.SettingsEntry
-	nil,                                    // 38: multiraft.v1.AlterQueueRequest.SettingsEntry
-	nil,                                    // 39: multiraft.v1.ResetQueueRequest.OffsetsEntry
-	(*Record)(nil),                         // 40: multiraft.v1.Record
+	(*AcknowledgeBatchRequest)(nil),        // 35: multiraft.v1.AcknowledgeBatchRequest
+	(*AcknowledgeBatchResponse)(nil),       // 36: multiraft.v1.AcknowledgeBatchResponse
+	(*AcknowledgeResult)(nil),              // 37: multiraft.v1.AcknowledgeResult
+	nil,                                    // 38: multiraft.v1.Queue.SettingsEntry
+	nil,                                    // 39: multiraft.v1.Queue.DefaultsEntry
+	nil,                                    // 40: multiraft.v1.CreateQueueRequest.SettingsEntry
+	nil,                                    // 41: multiraft.v1.AlterQueueRequest.SettingsEntry
+	nil,                                    // 42: multiraft.v1.ResetQueueRequest.OffsetsEntry
+	(*Record)(nil),                         // 43: multiraft.v1.Record
 }
 var file_multiraft_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: multiraft.v1.Queue.topics:type_name -> multiraft.v1.QueueTopic
-	35, // 1: multiraft.v1.Queue.settings:type_name -> multiraft.v1.Queue.SettingsEntry
-	36, // 2: multiraft.v1.Queue.defaults:type_name -> multiraft.v1.Queue.DefaultsEntry
-	37, // 3: multiraft.v1.CreateQueueRequest.settings:type_name -> multiraft.v1.CreateQueueRequest.SettingsEntry
+	38, // 1: multiraft.v1.Queue.settings:type_name -> multiraft.v1.Queue.SettingsEntry
+	39, // 2: multiraft.v1.Queue.defaults:type_name -> multiraft.v1.Queue.DefaultsEntry
+	40, // 3: multiraft.v1.CreateQueueRequest.settings:type_name -> multiraft.v1.CreateQueueRequest.SettingsEntry
 	2,  // 4: multiraft.v1.CreateQueueResponse.queue:type_name -> multiraft.v1.Queue
-	38, // 5: multiraft.v1.AlterQueueRequest.settings:type_name -> multiraft.v1.AlterQueueRequest.SettingsEntry
+	41, // 5: multiraft.v1.AlterQueueRequest.settings:type_name -> multiraft.v1.AlterQueueRequest.SettingsEntry
 	2,  // 6: multiraft.v1.AlterQueueResponse.queue:type_name -> multiraft.v1.Queue
-	39, // 7: multiraft.v1.ResetQueueRequest.offsets:type_name -> multiraft.v1.ResetQueueRequest.OffsetsEntry
+	42, // 7: multiraft.v1.ResetQueueRequest.offsets:type_name -> multiraft.v1.ResetQueueRequest.OffsetsEntry
 	2,  // 8: multiraft.v1.ListQueuesResponse.queues:type_name -> multiraft.v1.Queue
 	2,  // 9: multiraft.v1.DescribeQueueResponse.queue:type_name -> multiraft.v1.Queue
 	18, // 10: multiraft.v1.DescribeQueueResponse.partitions:type_name -> multiraft.v1.QueuePartition
@@ -2896,41 +3085,45 @@ var file_multiraft_v1_queue_proto_depIdxs = []int32{
 	19, // 13: multiraft.v1.DescribeQueuePartitionResponse.ranges:type_name -> multiraft.v1.QueueRange
 	19, // 14: multiraft.v1.RestoreQueuePartitionRequest.ranges:type_name -> multiraft.v1.QueueRange
 	32, // 15: multiraft.v1.ReceiveResponse.records:type_name -> multiraft.v1.QueueRecord
-	40, // 16: multiraft.v1.QueueRecord.record:type_name -> multiraft.v1.Record
+	43, // 16: multiraft.v1.QueueRecord.record:type_name -> multiraft.v1.Record
 	1,  // 17: multiraft.v1.AcknowledgeRequest.action:type_name -> multiraft.v1.AcknowledgeAction
-	4,  // 18: multiraft.v1.QueueService.CreateQueue:input_type -> multiraft.v1.CreateQueueRequest
-	6,  // 19: multiraft.v1.QueueService.AlterQueue:input_type -> multiraft.v1.AlterQueueRequest
-	8,  // 20: multiraft.v1.QueueService.SubscribeQueue:input_type -> multiraft.v1.SubscribeQueueRequest
-	10, // 21: multiraft.v1.QueueService.ResetQueue:input_type -> multiraft.v1.ResetQueueRequest
-	12, // 22: multiraft.v1.QueueService.DeleteQueue:input_type -> multiraft.v1.DeleteQueueRequest
-	14, // 23: multiraft.v1.QueueService.ListQueues:input_type -> multiraft.v1.ListQueuesRequest
-	16, // 24: multiraft.v1.QueueService.DescribeQueue:input_type -> multiraft.v1.DescribeQueueRequest
-	20, // 25: multiraft.v1.QueueService.DescribeQueuePartition:input_type -> multiraft.v1.DescribeQueuePartitionRequest
-	22, // 26: multiraft.v1.QueueService.RestoreQueuePartition:input_type -> multiraft.v1.RestoreQueuePartitionRequest
-	24, // 27: multiraft.v1.QueueService.RetryDeadRecords:input_type -> multiraft.v1.RetryDeadRecordsRequest
-	26, // 28: multiraft.v1.QueueService.ClearQueueLosses:input_type -> multiraft.v1.ClearQueueLossesRequest
-	28, // 29: multiraft.v1.QueueService.RedriveDeadLetters:input_type -> multiraft.v1.RedriveDeadLettersRequest
-	30, // 30: multiraft.v1.QueueService.Receive:input_type -> multiraft.v1.ReceiveRequest
-	33, // 31: multiraft.v1.QueueService.Acknowledge:input_type -> multiraft.v1.AcknowledgeRequest
-	5,  // 32: multiraft.v1.QueueService.CreateQueue:output_type -> multiraft.v1.CreateQueueResponse
-	7,  // 33: multiraft.v1.QueueService.AlterQueue:output_type -> multiraft.v1.AlterQueueResponse
-	9,  // 34: multiraft.v1.QueueService.SubscribeQueue:output_type -> multiraft.v1.SubscribeQueueResponse
-	11, // 35: multiraft.v1.QueueService.ResetQueue:output_type -> multiraft.v1.ResetQueueResponse
-	13, // 36: multiraft.v1.QueueService.DeleteQueue:output_type -> multiraft.v1.DeleteQueueResponse
-	15, // 37: multiraft.v1.QueueService.ListQueues:output_type -> multiraft.v1.ListQueuesResponse
-	17, // 38: multiraft.v1.QueueService.DescribeQueue:output_type -> multiraft.v1.DescribeQueueResponse
-	21, // 39: multiraft.v1.QueueService.DescribeQueuePartition:output_type -> multiraft.v1.DescribeQueuePartitionResponse
-	23, // 40: multiraft.v1.QueueService.RestoreQueuePartition:output_type -> multiraft.v1.RestoreQueuePartitionResponse
-	25, // 41: multiraft.v1.QueueService.RetryDeadRecords:output_type -> multiraft.v1.RetryDeadRecordsResponse
-	27, // 42: multiraft.v1.QueueService.ClearQueueLosses:output_type -> multiraft.v1.ClearQueueLossesResponse
-	29, // 43: multiraft.v1.QueueService.RedriveDeadLetters:output_type -> multiraft.v1.RedriveDeadLettersResponse
-	31, // 44: multiraft.v1.QueueService.Receive:output_type -> multiraft.v1.ReceiveResponse
-	34, // 45: multiraft.v1.QueueService.Acknowledge:output_type -> multiraft.v1.AcknowledgeResponse
-	32, // [32:46] is the sub-list for method output_type
-	18, // [18:32] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	33, // 18: multiraft.v1.AcknowledgeBatchRequest.acknowledgements:type_name -> multiraft.v1.AcknowledgeRequest
+	37, // 19: multiraft.v1.AcknowledgeBatchResponse.results:type_name -> multiraft.v1.AcknowledgeResult
+	4,  // 20: multiraft.v1.QueueService.CreateQueue:input_type -> multiraft.v1.CreateQueueRequest
+	6,  // 21: multiraft.v1.QueueService.AlterQueue:input_type -> multiraft.v1.AlterQueueRequest
+	8,  // 22: multiraft.v1.QueueService.SubscribeQueue:input_type -> multiraft.v1.SubscribeQueueRequest
+	10, // 23: multiraft.v1.QueueService.ResetQueue:input_type -> multiraft.v1.ResetQueueRequest
+	12, // 24: multiraft.v1.QueueService.DeleteQueue:input_type -> multiraft.v1.DeleteQueueRequest
+	14, // 25: multiraft.v1.QueueService.ListQueues:input_type -> multiraft.v1.ListQueuesRequest
+	16, // 26: multiraft.v1.QueueService.DescribeQueue:input_type -> multiraft.v1.DescribeQueueRequest
+	20, // 27: multiraft.v1.QueueService.DescribeQueuePartition:input_type -> multiraft.v1.DescribeQueuePartitionRequest
+	22, // 28: multiraft.v1.QueueService.RestoreQueuePartition:input_type -> multiraft.v1.RestoreQueuePartitionRequest
+	24, // 29: multiraft.v1.QueueService.RetryDeadRecords:input_type -> multiraft.v1.RetryDeadRecordsRequest
+	26, // 30: multiraft.v1.QueueService.ClearQueueLosses:input_type -> multiraft.v1.ClearQueueLossesRequest
+	28, // 31: multiraft.v1.QueueService.RedriveDeadLetters:input_type -> multiraft.v1.RedriveDeadLettersRequest
+	30, // 32: multiraft.v1.QueueService.Receive:input_type -> multiraft.v1.ReceiveRequest
+	33, // 33: multiraft.v1.QueueService.Acknowledge:input_type -> multiraft.v1.AcknowledgeRequest
+	35, // 34: multiraft.v1.QueueService.AcknowledgeBatch:input_type -> multiraft.v1.AcknowledgeBatchRequest
+	5,  // 35: multiraft.v1.QueueService.CreateQueue:output_type -> multiraft.v1.CreateQueueResponse
+	7,  // 36: multiraft.v1.QueueService.AlterQueue:output_type -> multiraft.v1.AlterQueueResponse
+	9,  // 37: multiraft.v1.QueueService.SubscribeQueue:output_type -> multiraft.v1.SubscribeQueueResponse
+	11, // 38: multiraft.v1.QueueService.ResetQueue:output_type -> multiraft.v1.ResetQueueResponse
+	13, // 39: multiraft.v1.QueueService.DeleteQueue:output_type -> multiraft.v1.DeleteQueueResponse
+	15, // 40: multiraft.v1.QueueService.ListQueues:output_type -> multiraft.v1.ListQueuesResponse
+	17, // 41: multiraft.v1.QueueService.DescribeQueue:output_type -> multiraft.v1.DescribeQueueResponse
+	21, // 42: multiraft.v1.QueueService.DescribeQueuePartition:output_type -> multiraft.v1.DescribeQueuePartitionResponse
+	23, // 43: multiraft.v1.QueueService.RestoreQueuePartition:output_type -> multiraft.v1.RestoreQueuePartitionResponse
+	25, // 44: multiraft.v1.QueueService.RetryDeadRecords:output_type -> multiraft.v1.RetryDeadRecordsResponse
+	27, // 45: multiraft.v1.QueueService.ClearQueueLosses:output_type -> multiraft.v1.ClearQueueLossesResponse
+	29, // 46: multiraft.v1.QueueService.RedriveDeadLetters:output_type -> multiraft.v1.RedriveDeadLettersResponse
+	31, // 47: multiraft.v1.QueueService.Receive:output_type -> multiraft.v1.ReceiveResponse
+	34, // 48: multiraft.v1.QueueService.Acknowledge:output_type -> multiraft.v1.AcknowledgeResponse
+	36, // 49: multiraft.v1.QueueService.AcknowledgeBatch:output_type -> multiraft.v1.AcknowledgeBatchResponse
+	35, // [35:50] is the sub-list for method output_type
+	20, // [20:35] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_queue_proto_init() }
@@ -2947,7 +3140,7 @@ func file_multiraft_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_queue_proto_rawDesc), len(file_multiraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	QueueService_RedriveDeadLetters_FullMethodName     = "/multiraft.v1.QueueService/RedriveDeadLetters"
 	QueueService_Receive_FullMethodName                = "/multiraft.v1.QueueService/Receive"
 	QueueService_Acknowledge_FullMethodName            = "/multiraft.v1.QueueService/Acknowledge"
+	QueueService_AcknowledgeBatch_FullMethodName       = "/multiraft.v1.QueueService/AcknowledgeBatch"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -76,6 +77,9 @@ type QueueServiceClient interface {
 	// Acknowledge ends or renews the lock of one record. Except for a renewal, it responds once the
 	// change is fsynced on a majority. Concurrent calls share one Raft entry.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
+	// AcknowledgeBatch is like Acknowledge, for several records of one partition. It fails with
+	// UNIMPLEMENTED, and changes nothing, if the node or the partition's leader runs release 0.6.0.
+	AcknowledgeBatch(ctx context.Context, in *AcknowledgeBatchRequest, opts ...grpc.CallOption) (*AcknowledgeBatchResponse, error)
 }
 
 type queueServiceClient struct {
@@ -226,6 +230,16 @@ func (c *queueServiceClient) Acknowledge(ctx context.Context, in *AcknowledgeReq
 	return out, nil
 }
 
+func (c *queueServiceClient) AcknowledgeBatch(ctx context.Context, in *AcknowledgeBatchRequest, opts ...grpc.CallOption) (*AcknowledgeBatchResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcknowledgeBatchResponse)
+	err := c.cc.Invoke(ctx, QueueService_AcknowledgeBatch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueueServiceServer is the server API for QueueService service.
 // All implementations must embed UnimplementedQueueServiceServer
 // for forward compatibility.
@@ -265,6 +279,9 @@ type QueueServiceServer interface {
 	// Acknowledge ends or renews the lock of one record. Except for a renewal, it responds once the
 	// change is fsynced on a majority. Concurrent calls share one Raft entry.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
+	// AcknowledgeBatch is like Acknowledge, for several records of one partition. It fails with
+	// UNIMPLEMENTED, and changes nothing, if the node or the partition's leader runs release 0.6.0.
+	AcknowledgeBatch(context.Context, *AcknowledgeBatchRequest) (*AcknowledgeBatchResponse, error)
 	mustEmbedUnimplementedQueueServiceServer()
 }
 
@@ -316,6 +333,9 @@ func (UnimplementedQueueServiceServer) Receive(context.Context, *ReceiveRequest)
 }
 func (UnimplementedQueueServiceServer) Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Acknowledge not implemented")
+}
+func (UnimplementedQueueServiceServer) AcknowledgeBatch(context.Context, *AcknowledgeBatchRequest) (*AcknowledgeBatchResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcknowledgeBatch not implemented")
 }
 func (UnimplementedQueueServiceServer) mustEmbedUnimplementedQueueServiceServer() {}
 func (UnimplementedQueueServiceServer) testEmbeddedByValue()                      {}
@@ -590,6 +610,24 @@ func _QueueService_Acknowledge_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueueService_AcknowledgeBatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcknowledgeBatchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).AcknowledgeBatch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_AcknowledgeBatch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).AcknowledgeBatch(ctx, req.(*AcknowledgeBatchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // QueueService_ServiceDesc is the grpc.ServiceDesc for QueueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -652,6 +690,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Acknowledge",
 			Handler:    _QueueService_Acknowledge_Handler,
+		},
+		{
+			MethodName: "AcknowledgeBatch",
+			Handler:    _QueueService_AcknowledgeBatch_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

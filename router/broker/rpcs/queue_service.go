@@ -173,6 +173,14 @@ var queueService = newService("QueueService", []*RPC{
 		Reasons: queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.InvalidReceipt,
 			reason.InvalidArgument),
 	},
+	{
+		Name:      "AcknowledgeBatch",
+		Purpose:   "Acknowledges several records of one partition, each with its own result.",
+		HandledBy: "Queues",
+		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
+		Reasons: queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.InvalidReceipt,
+			reason.InvalidArgument),
+	},
 })
 
 func queueReasons(more ...reason.Reason) []reason.Reason {
