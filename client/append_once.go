@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -45,8 +46,11 @@ type unaryAppend struct {
 // that they need.
 type unaryAppender struct {
 	client     *Client
-	topicCache map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
+	topicCache map[string]describedPartitions // by topic name; guarded by Client.mu
 }
+
+// describedPartitions holds a description of the topic with each partition that has had an append.
+type describedPartitions map[uint32]*multiraftv1.DescribeResponse
 
 func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
 	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
@@ -64,7 +68,12 @@ func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend)
 func (a *unaryAppender) lookupTopicAndAppend(
 	ctx context.Context, topic string, u unaryAppend,
 ) (r Receipt, cached bool, err error) {
-	desc, cached, err := a.lookupTopic(ctx, topic)
+	if u.partition < 0 || u.partition > math.MaxInt32 {
+		return Receipt{}, false, newClientSideAppendError(UnknownPartition, codes.NotFound,
+			"partition %d of topic %s does not exist", u.partition, topic)
+	}
+
+	desc, cached, err := a.lookupTopic(ctx, topic, uint32(u.partition))
 	if err != nil {
 		return Receipt{}, false, err
 	}
@@ -80,12 +89,6 @@ func (a *unaryAppender) appendToKnownTopic(
 	ctx context.Context, desc *multiraftv1.DescribeResponse, u unaryAppend,
 ) (Receipt, error) {
 	partition, records := u.partition, u.records
-	if partition < 0 || partition >= len(desc.GetPartitions()) {
-		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound,
-			"topic %s has only partitions 0 to %d; partition %d does not exist",
-			desc.GetName(), len(desc.GetPartitions())-1, partition)
-	}
-
 	item, err := newAppendItem(desc, partition, records)
 	if err != nil {
 		return Receipt{}, err
@@ -98,7 +101,7 @@ func (a *unaryAppender) appendToKnownTopic(
 	var receipt *multiraftv1.Receipt
 	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{
 		operationName:         "append",
-		preferredNodeID:       desc.GetPartitions()[partition].GetLeader(),
+		preferredNodeID:       desc.FindPartition(uint32(partition)).GetLeader(),
 		attemptTimeout:        uploadTimeout(proto.Size(item)) + appendTimeout,
 		atMostOnce:            u.expectedOffset == nil,
 		unknownOutcomeMessage: unknownAppendMessage,
@@ -143,26 +146,29 @@ func newAppendItem(
 	}, nil
 }
 
-// lookupTopic returns the topic's metadata, which stays cached until an append fails. cached
-// reports whether the metadata came from the cache.
+// lookupTopic returns the metadata of a topic and one partition, which stays cached until an append
+// fails. cached reports whether the metadata came from the cache.
 func (a *unaryAppender) lookupTopic(
-	ctx context.Context, topic string,
+	ctx context.Context, topic string, partition uint32,
 ) (desc *multiraftv1.DescribeResponse, cached bool, err error) {
 	a.client.mu.Lock()
-	desc = a.topicCache[topic]
+	desc = a.topicCache[topic][partition]
 	a.client.mu.Unlock()
 
 	if desc != nil {
 		return desc, true, nil
 	}
 
-	desc, err = a.client.Describe(ctx, topic, false)
+	desc, err = a.client.Describe(ctx, topic, false, partition)
 	if err != nil {
 		return nil, false, err
 	}
 
 	a.client.mu.Lock()
-	a.topicCache[topic] = desc
+	if a.topicCache[topic] == nil {
+		a.topicCache[topic] = describedPartitions{}
+	}
+	a.topicCache[topic][partition] = desc
 	a.client.mu.Unlock()
 	return desc, false, nil
 }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // Client is a client for one cluster. It is safe for concurrent use, and its Producers and Readers
@@ -40,7 +38,7 @@ func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client 
 		connsByAddr:    make(map[string]*grpc.ClientConn),
 	}
 
-	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
+	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]describedPartitions)}
 	c.nodeProber = nodeProber{
 		interval: healthCheckInterval,
 		timeout:  healthCheckTimeout,

@@ -97,8 +97,15 @@ func (q Queues) List(ctx context.Context) ([]*multiraftv1.Queue, error) {
 // Describe returns a queue with the counts of its partitions. An unavailable partition does not
 // fail the call, but has its Error field set.
 func (q Queues) Describe(ctx context.Context, queue string) (*multiraftv1.DescribeQueueResponse, error) {
-	return callRPCWith(ctx, q.rpc, q.request("describe queue "+queue),
-		multiraftv1.QueueServiceClient.DescribeQueue, &multiraftv1.DescribeQueueRequest{Group: queue})
+	return q.DescribeWith(ctx, &multiraftv1.DescribeQueueRequest{Group: queue})
+}
+
+// DescribeWith is like [Queues.Describe], but can select a partition.
+func (q Queues) DescribeWith(
+	ctx context.Context, req *multiraftv1.DescribeQueueRequest,
+) (*multiraftv1.DescribeQueueResponse, error) {
+	return callRPCWith(ctx, q.rpc, q.request("describe queue "+req.GetGroup()),
+		multiraftv1.QueueServiceClient.DescribeQueue, req)
 }
 
 // ClearLosses confirms that retention has deleted unfinished jobs of one partition, so that the cluster

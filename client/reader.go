@@ -93,6 +93,14 @@ type ReadConfig struct {
 	memberID string // consumer group member ID if the Reader belongs to a Consumer
 }
 
+func (cfg *ReadConfig) validate() error {
+	if cfg.To.kind == positionTime {
+		return errors.New(
+			"client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
+	}
+	return nil
+}
+
 // Reader reads one partition in offset order. If a node fails, the Reader resumes at the next
 // offset on another node. It verifies each batch's checksum, and that no records are missing
 // between responses. Compaction and transactions leave gaps between offsets. A Reader is not safe
@@ -147,23 +155,31 @@ type Reader struct {
 // NewReader looks up the topic and returns a Reader. ctx limits only this call. Reading starts with
 // the first call to Next or NextBatch.
 func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*Reader, error) {
-	if cfg.To.kind == positionTime {
-		return nil, errors.New(
-			"client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
-	}
-
-	desc, err := c.Describe(ctx, topic, false)
-	if err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 
-	if int(cfg.Partition) >= len(desc.GetPartitions()) {
+	desc, err := c.Describe(ctx, topic, false, cfg.Partition)
+	if err != nil {
+		return nil, err
+	}
+	return c.NewReaderOf(desc, cfg)
+}
+
+// NewReaderOf is like [Client.NewReader], but takes a result of [Client.Describe] that includes the
+// partition, and makes no call. Use it to read many partitions of a topic.
+func (c *Client) NewReaderOf(desc *multiraftv1.DescribeResponse, cfg ReadConfig) (*Reader, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+
+	partition := desc.FindPartition(cfg.Partition)
+	if partition == nil {
 		return nil, &Error{
-			Op:     "read",
-			Code:   codes.NotFound,
-			Reason: UnknownPartition,
-			Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
-				topic, len(desc.GetPartitions())-1, cfg.Partition),
+			Op:      "read",
+			Code:    codes.NotFound,
+			Reason:  UnknownPartition,
+			Message: fmt.Sprintf("the description of topic %s has no partition %d", desc.GetName(), cfg.Partition),
 		}
 	}
 
@@ -171,12 +187,12 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 	return &Reader{
 		client:                 c,
 		cfg:                    cfg,
-		topic:                  topic,
+		topic:                  desc.GetName(),
 		topicID:                desc.GetTopicId(),
 		startPosition:          cfg.From,
 		endOffset:              -1,
 		disasterRecoveryNumber: cfg.Recovery,
-		leaderNodeID:           desc.GetPartitions()[cfg.Partition].GetLeader(),
+		leaderNodeID:           partition.GetLeader(),
 		cancel:                 func() {},
 	}, nil
 }

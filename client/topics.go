@@ -251,7 +251,7 @@ func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id u
 // deleted topic with the same name.
 func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64) error) (uint64, error) {
 	for tries := 0; ; tries++ {
-		desc, err := c.Describe(ctx, name, false)
+		desc, err := c.Describe(ctx, name, false, 0)
 		if err != nil {
 			return 0, err
 		}

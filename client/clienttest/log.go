@@ -3,6 +3,7 @@ package clienttest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -237,9 +238,17 @@ func (s *logService) Describe(
 			"topic "+req.GetName()+" does not exist", 0))
 	}
 
+	for _, p := range req.GetPartitions() {
+		if int(p) >= len(t.partitions) {
+			return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_PARTITION", fmt.Sprintf(
+				"topic %s has partitions 0 to %d; partition %d does not exist", t.name, len(t.partitions)-1, p), 0))
+		}
+	}
+
 	resp := &multiraftv1.DescribeResponse{
 		Name:            t.name,
 		TopicId:         t.id,
+		PartitionCount:  uint32(len(t.partitions)),
 		RecordBytesMax:  s.cluster.recordBytesMax,
 		BatchBytesMax:   s.cluster.batchBytesMax,
 		RetentionMs:     t.retention.GetRetentionMs(),

@@ -54,7 +54,7 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 		return
 	}
 	if partition < 0 {
-		partition = choosePartition(key, len(t.GetPartitions()))
+		partition = choosePartition(key, int(t.GetPartitionCount()))
 	}
 
 	expectedOffset, err := expectedOffsetOf(q, t)

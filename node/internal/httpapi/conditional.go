@@ -31,7 +31,7 @@ func expectedOffsetOf(q url.Values, t *multiraftv1.DescribeResponse) (*int64, er
 			"invalid parameter expected_offset=%.100q: use a non-negative number", text)
 	}
 
-	if n := len(t.GetPartitions()); n > 1 && q.Get("partition") == "" {
+	if n := t.GetPartitionCount(); n > 1 && q.Get("partition") == "" {
 		return nil, status.Errorf(codes.InvalidArgument,
 			"expected_offset requires the parameter partition, because topic %s has %d partitions", t.GetName(), n)
 	}

@@ -259,27 +259,3 @@ func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request, _ url.V
 	}
 	writeJSON(w, lines)
 }
-
-// resolveTopic returns the topic and partition that a request names. The partition is -1 if none is
-// given.
-func (h *Handler) resolveTopic(
-	r *http.Request, q url.Values,
-) (t *multiraftv1.DescribeResponse, partition int, err error) {
-	t, err = h.logClient.Describe(r.Context(), &multiraftv1.DescribeRequest{
-		Topic:        &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")},
-		Linearizable: r.Method == http.MethodGet,
-	})
-
-	text := q.Get("partition")
-	if err != nil || text == "" {
-		return t, -1, err
-	}
-
-	partition, err = strconv.Atoi(text)
-	if err != nil || partition < 0 || partition >= len(t.GetPartitions()) {
-		return nil, 0, status.Errorf(codes.InvalidArgument,
-			"invalid parameter partition=%.100q: topic %s has partitions 0 to %d",
-			text, t.GetName(), len(t.GetPartitions())-1)
-	}
-	return t, partition, nil
-}

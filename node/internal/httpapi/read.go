@@ -141,7 +141,7 @@ func (h *Handler) readPartition(
 		Uncommitted: params.includeUncommitted,
 	}
 
-	params.setStartPosition(req, params.topic.GetPartitions()[partition])
+	params.setStartPosition(req, params.topic.FindPartition(uint32(partition)))
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {
 		return err

@@ -1858,8 +1858,10 @@ type DescribeResponse struct {
 	// True if retention by age is certain to wait for delayed jobs: a queue reads the topic, and the
 	// cluster cannot return to a release that deletes them.
 	KeepsDelayedJobs bool `protobuf:"varint,98,opt,name=keeps_delayed_jobs,json=keepsDelayedJobs,proto3" json:"keeps_delayed_jobs,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Number of the topic's partitions, also if the request selects only some. Release 0.6.0 leaves it 0.
+	PartitionCount uint32 `protobuf:"varint,99,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -2025,6 +2027,13 @@ func (x *DescribeResponse) GetKeepsDelayedJobs() bool {
 	return false
 }
 
+func (x *DescribeResponse) GetPartitionCount() uint32 {
+	if x != nil {
+		return x.PartitionCount
+	}
+	return 0
+}
+
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_log_proto_rawDesc = "" +
@@ -2175,7 +2184,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xc4\a\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xed\a\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2201,7 +2210,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x11leader_preference\x18_ \x01(\tR\x10leaderPreference\x12?\n" +
 	"\rrestore_state\x18` \x01(\x0e2\x1a.multiraft.v1.RestoreStateR\frestoreState\x129\n" +
 	"\x19retention_paused_until_ms\x18a \x01(\x03R\x16retentionPausedUntilMs\x12,\n" +
-	"\x12keeps_delayed_jobs\x18b \x01(\bR\x10keepsDelayedJobs\x1aD\n" +
+	"\x12keeps_delayed_jobs\x18b \x01(\bR\x10keepsDelayedJobs\x12'\n" +
+	"\x0fpartition_count\x18c \x01(\rR\x0epartitionCount\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*J\n" +

@@ -1014,7 +1014,9 @@ func (x *ListQueuesResponse) GetSupportsDelays() bool {
 type DescribeQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the queue.
-	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// If set, the response has only this partition of each topic. Release 0.6.0 returns all partitions.
+	Partition     *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,6 +1056,13 @@ func (x *DescribeQueueRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *DescribeQueueRequest) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 // DescribeQueueResponse describes a queue and its partitions.
@@ -2829,9 +2838,12 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x11ListQueuesRequest\"j\n" +
 	"\x12ListQueuesResponse\x12+\n" +
 	"\x06queues\x18\x01 \x03(\v2\x13.multiraft.v1.QueueR\x06queues\x12'\n" +
-	"\x0fsupports_delays\x18\x02 \x01(\bR\x0esupportsDelays\",\n" +
+	"\x0fsupports_delays\x18\x02 \x01(\bR\x0esupportsDelays\"]\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x80\x01\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\x80\x01\n" +
 	"\x15DescribeQueueResponse\x12)\n" +
 	"\x05queue\x18\x01 \x01(\v2\x13.multiraft.v1.QueueR\x05queue\x12<\n" +
 	"\n" +
@@ -3132,6 +3144,7 @@ func file_multiraft_v1_queue_proto_init() {
 		return
 	}
 	file_multiraft_v1_log_proto_init()
+	file_multiraft_v1_queue_proto_msgTypes[14].OneofWrappers = []any{}
 	file_multiraft_v1_queue_proto_msgTypes[22].OneofWrappers = []any{}
 	file_multiraft_v1_queue_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}

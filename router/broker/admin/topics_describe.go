@@ -49,6 +49,7 @@ func (s *TopicAdmin) describeTopic(
 	resp := &multiraftv1.DescribeResponse{
 		Name:            topic.GetName(),
 		TopicId:         topic.GetTopicId(),
+		PartitionCount:  uint32(len(topic.GetPartitions())),
 		RecordBytesMax:  s.deps.Limits.RecordBytesMax(topic.GetTopicId()),
 		BatchBytesMax:   uint32(batchBytesMax),
 		RetentionMs:     retention.GetRetentionMs(),

@@ -56,17 +56,24 @@ func (s *Admin) DescribeQueue(
 	defer endCall()
 
 	if _, ok := s.meta().ShareGroup(req.GetGroup()); ok {
-		return s.describe(ctx, req.GetGroup())
+		return s.describeSelected(ctx, req)
 	}
 
 	// The queue may be newer than this node's metadata.
 	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.ReplicaHandle) (*multiraftv1.DescribeQueueResponse, error) {
-			return s.describe(ctx, req.GetGroup())
+			return s.describeSelected(ctx, req)
 		})
 }
 
 func (s *Admin) describe(ctx context.Context, name string) (*multiraftv1.DescribeQueueResponse, error) {
+	return s.describeSelected(ctx, &multiraftv1.DescribeQueueRequest{Group: name})
+}
+
+func (s *Admin) describeSelected(
+	ctx context.Context, req *multiraftv1.DescribeQueueRequest,
+) (*multiraftv1.DescribeQueueResponse, error) {
+	name := req.GetGroup()
 	table := s.deps.Backend.Table()
 	g, ok := table.Meta.ShareGroup(name)
 	if !ok {
@@ -76,6 +83,9 @@ func (s *Admin) describe(ctx context.Context, name string) (*multiraftv1.Describ
 	resp := &multiraftv1.DescribeQueueResponse{Queue: withDefaults(queueToAPI(table.Meta, g))}
 	for _, t := range resp.GetQueue().GetTopics() {
 		for p := range t.GetPartitions() {
+			if req.Partition != nil && p != req.GetPartition() {
+				continue
+			}
 			resp.Partitions = append(resp.Partitions,
 				&multiraftv1.QueuePartition{Topic: t.GetName(), TopicId: t.GetTopicId(), Partition: p})
 		}

@@ -95,7 +95,12 @@ func (s *selection) defineFlags(cmd *cobra.Command) {
 func (s *selection) describe(
 	ctx context.Context, c *client.Client, queue string,
 ) ([]*multiraftv1.QueuePartition, error) {
-	resp, err := c.Queues().Describe(ctx, queue)
+	req := &multiraftv1.DescribeQueueRequest{Group: queue}
+	if s.partition.isSet {
+		req.Partition = new(uint32(s.partition.value))
+	}
+
+	resp, err := c.Queues().DescribeWith(ctx, req)
 	if err != nil {
 		return nil, err
 	}

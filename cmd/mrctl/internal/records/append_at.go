@@ -45,11 +45,16 @@ func (a *appendOptions) appendStdinAt(cmd *cobra.Command, c *client.Client, offs
 	describeCtx, cancelDescribe := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancelDescribe()
 
-	topic, err := c.Describe(describeCtx, a.topic, false)
+	var partitions []uint32 // empty means all partitions
+	if a.partition != client.AnyPartition {
+		partitions = []uint32{uint32(a.partition)}
+	}
+
+	topic, err := c.Describe(describeCtx, a.topic, false, partitions...)
 	if err != nil {
 		return err
 	}
-	if n := len(topic.GetPartitions()); n > 1 && a.partition == client.AnyPartition {
+	if n := len(topic.GetPartitions()); n > 1 {
 		return cli.UsageError(fmt.Errorf("--at requires --partition, because topic %s has %d partitions", a.topic, n))
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -286,35 +287,12 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 	if r.follow && len(readers) > 1 {
 		return r.followPartitions(ctx, readers, out, left)
 	}
-
-	for _, pr := range readers {
-		left, err = r.printPartition(ctx, pr, out, left)
-		if err != nil || left == 0 {
-			return err
-		}
-	}
-
-	return nil
+	return r.printInOrder(ctx, readers, out, left)
 }
 
-func closeReaders(readers []partitionReader) {
+func closeReaders(readers []*partitionReader) {
 	for _, pr := range readers {
 		_ = pr.Close() // Close only ends a stream and cannot fail
-	}
-}
-
-type partitionReader struct {
-	*client.Reader
-	partition uint32
-	minOffset int64 // Next skips records below this offset
-}
-
-func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
-	for {
-		rec, err := pr.Reader.Next(ctx)
-		if err != nil || rec.Offset >= pr.minOffset {
-			return rec, err
-		}
 	}
 }
 
@@ -323,24 +301,29 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 //
 // On a compacted topic, a reader may continue past that offset, because compaction can replace a
 // key's record with a later one. See client.ReadConfig.To.
-func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
+func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]*partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 
-	configs, err := r.buildReadConfigs(opening, c)
+	var partitions []uint32 // empty means all partitions
+	if r.partition >= 0 {
+		partitions = []uint32{uint32(r.partition)}
+	}
+
+	desc, err := c.Describe(opening, r.topic, r.needsEndOffsets(), partitions...)
 	if err != nil {
 		return nil, err
 	}
 
 	from := r.explicitStartOffset()
-	var readers []partitionReader
-	for _, cfg := range configs {
-		reader, err := c.NewReader(opening, r.topic, cfg)
+	var readers []*partitionReader
+	for _, cfg := range r.buildReadConfigs(desc) {
+		reader, err := c.NewReaderOf(desc, cfg)
 		if err != nil {
 			return readers, err
 		}
 		r.skipRetentionGaps(reader, cfg)
-		readers = append(readers, partitionReader{reader, cfg.Partition, from})
+		readers = append(readers, &partitionReader{Reader: reader, partition: cfg.Partition, minOffset: from})
 	}
 
 	return readers, nil
@@ -355,29 +338,30 @@ func (r *readOptions) explicitStartOffset() int64 {
 	return from
 }
 
-func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([]client.ReadConfig, error) {
-	cfg := r.readConfig
-	from := r.explicitStartOffset()
-	var partitions []uint32 // empty means all partitions
+func (r *readOptions) stopsAtEnd() bool { return !r.follow && r.toPosition == "end" }
+
+// needsEndOffsets reports whether buildReadConfigs needs the current end offsets. The only reader of a
+// command finds its own end.
+func (r *readOptions) needsEndOffsets() bool {
 	if r.partition >= 0 {
+		return r.follow && r.explicitStartOffset() > 0
+	}
+	return r.stopsAtEnd() || r.explicitStartOffset() > 0
+}
+
+func (r *readOptions) buildReadConfigs(desc *multiraftv1.DescribeResponse) []client.ReadConfig {
+	cfg := r.readConfig
+	if r.partition >= 0 && !r.needsEndOffsets() {
 		cfg.Partition = uint32(r.partition)
-		if !r.follow || from == 0 {
-			return []client.ReadConfig{cfg}, nil
-		}
-		partitions = append(partitions, cfg.Partition)
+		return []client.ReadConfig{cfg}
 	}
 
-	toEnd := !r.follow && r.toPosition == "end"
-	desc, err := c.Describe(ctx, r.topic, toEnd || from > 0, partitions...)
-	if err != nil {
-		return nil, err
-	}
-
+	from := r.explicitStartOffset()
 	var configs, shorter, later []client.ReadConfig
 	for _, p := range desc.GetPartitions() {
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
-		if toEnd && end >= 0 && r.fromPosition != "end" {
+		if r.stopsAtEnd() && end >= 0 && r.fromPosition != "end" {
 			cfg.To = client.Offset(p.CommittedEnd())
 			cfg.EndMayMove = true
 			if r.readUncommitted {
@@ -403,9 +387,9 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 	// If --from is beyond the end of every partition, the command should fail. Return the
 	// partitions anyway, so that the first reader reports the out-of-range error.
 	if len(configs) == 0 && !r.follow {
-		return shorter, nil
+		return shorter
 	}
-	return append(configs, later...), nil
+	return append(configs, later...)
 }
 
 // skipRetentionGaps makes reader print a warning and continue if retention deletes records before
@@ -430,7 +414,7 @@ func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadCo
 // printPartition prints records of one partition. remaining is how many more records --max allows,
 // or negative for no limit. printPartition returns the new value of remaining.
 func (r *readOptions) printPartition(
-	ctx context.Context, pr partitionReader, out *bufio.Writer, remaining int64,
+	ctx context.Context, pr *partitionReader, out *bufio.Writer, remaining int64,
 ) (int64, error) {
 	for n := 0; remaining != 0; n++ {
 		if n%recordsPerCancelCheck == 0 && ctx.Err() != nil {
@@ -472,7 +456,7 @@ func (r *readOptions) printIfSelected(
 // followPartitions prints new records of several partitions as they arrive (--follow). One
 // goroutine per partition reads batches of records, and the calling goroutine prints them.
 func (r *readOptions) followPartitions(
-	ctx context.Context, readers []partitionReader, out *bufio.Writer, remaining int64,
+	ctx context.Context, readers []*partitionReader, out *bufio.Writer, remaining int64,
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	batches := make(chan partitionBatch)
@@ -517,7 +501,7 @@ type partitionBatch struct {
 // followPartition reads one partition and sends its records on the batches channel until ctx ends.
 // On an error it calls fail, which stops the readers of all partitions.
 func followPartition(
-	ctx context.Context, fail context.CancelCauseFunc, pr partitionReader, batches chan<- partitionBatch,
+	ctx context.Context, fail context.CancelCauseFunc, pr *partitionReader, batches chan<- partitionBatch,
 ) {
 	for {
 		next := partitionBatch{partition: pr.partition}

@@ -262,7 +262,7 @@ func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client
 		}
 	}
 
-	desc, err := c.Describe(ctx, a.topic, false)
+	desc, err := c.Describe(ctx, a.topic, false, 0)
 	v.RetentionMs = desc.GetRetentionMs()
 	v.RetentionBytes = desc.GetRetentionBytes()
 	return err

@@ -46,7 +46,7 @@ not read them. On a terminal, mrctl asks for confirmation.`,
 func (r *deleteRecordsResult) run(o *cli.Options, cmd *cobra.Command) error {
 	var desc *multiraftv1.DescribeResponse
 	if err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
-		desc, err = c.Describe(ctx, r.Topic, false)
+		desc, err = c.Describe(ctx, r.Topic, false, r.Partition)
 		return err
 	}); err != nil {
 		return err
