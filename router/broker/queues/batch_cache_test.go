@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -12,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const jobsPerBatch = 100
@@ -125,7 +125,7 @@ func TestBatchCacheOmitsDeletedRecords(t *testing.T) {
 
 func TestBatchCacheLimitsMemory(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
 		const bytesMax, partitions = 40_000, 10 // three batches fit
 		f := newCacheFixture(t, 2*bytesMax)
 		for o := range raftcore.Offset(2) {
@@ -140,7 +140,7 @@ func TestBatchCacheLimitsMemory(t *testing.T) {
 				cache.bytes, f.log.reads, bytesMax, 2*partitions-3)
 		}
 
-		time.Sleep(cachedBatchIdleMax + time.Second)
+		testkit.AdvanceClock(t, cachedBatchIdleMax+time.Second)
 		cache.removeIdle()
 		if cache.bytes != 0 || len(cache.batches) != 0 {
 			t.Errorf("idle cache has %d bytes of %d partitions, want none", cache.bytes, len(cache.batches))
