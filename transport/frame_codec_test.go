@@ -73,6 +73,7 @@ func frameWithCommonFields() *raftv1.Frame {
 	for i := range f.Envelopes {
 		f.Envelopes[i].Snapshot = nil
 		f.Controls[i].OutOfSyncNodes, f.Controls[i].AclsUnconfirmed, f.Controls[i].TransferReason = nil, false, 0
+		f.Controls[i].GroupIds, f.Controls[i].ReplicaIds, f.Controls[i].Terms = nil, nil, nil
 	}
 
 	f.Envelopes[1].Entries[1].Data = bytes.Repeat([]byte("large"), referencedEntryBytesMin/4)

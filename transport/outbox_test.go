@@ -365,8 +365,12 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 		}
 
 		c := &raftv1.Control{Kind: -1, GroupId: u("cg"), ReplicaId: u("cr"), Term: u("ct"), Commit: u("cc")}
-		if want := proto.Size(&raftv1.Frame{Controls: []*raftv1.Control{c}}); controlMessageBytes < want {
-			t.Fatalf("controlMessageBytes = %d, want at least the encoded size %d", controlMessageBytes, want)
+		terms := slices.Repeat([]uint64{u("terms")}, rapid.IntRange(0, 1024).Draw(t, "groups"))
+		for _, c := range []*raftv1.Control{c, {Kind: -1, Question: u("cq"), ReplicaIds: terms, Terms: terms}} {
+			got, want := estimateControlBytes(c), proto.Size(&raftv1.Frame{Controls: []*raftv1.Control{c}})
+			if got < want {
+				t.Fatalf("estimateControlBytes = %d, want at least the encoded size %d", got, want)
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"testing"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"

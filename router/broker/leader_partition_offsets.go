@@ -59,10 +59,16 @@ func (l *LeaderPartition) LogStart() raftcore.Offset { return l.replica.Status.L
 // CurrentOffsets returns the partition's offsets, including every append that was acknowledged
 // before the call.
 func (l *LeaderPartition) CurrentOffsets(ctx context.Context) (Offsets, error) {
-	if _, err := l.newLinearizableCursor(ctx); err != nil {
+	r, err := l.newLinearizableCursor(ctx)
+	if err != nil {
 		return Offsets{}, request.ClientError(l.reader.deps.Backend, err)
 	}
-	return l.Offsets(ctx)
+	if b := l.replica.Status.StoredBounds(); b.Current && b.HighWatermark >= l.linearizableBounds.HighWatermark {
+		return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, nil
+	}
+
+	b, err := r.localLogBounds()
+	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.

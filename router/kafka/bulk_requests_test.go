@@ -17,8 +17,6 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const coordinatorCount = 16
-
 // clusterMetric sums a metric over all nodes.
 func (c *cluster) clusterMetric(name string) (sum int) {
 	c.t.Helper()
