@@ -12,5 +12,6 @@ bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) ## run a benchmark, by defaul
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
 
 test-bench: build deps ## test the benchmark tools, with one short run against real nodes
+	@test/tools/need kcat=kcat
 	cd test/tools/powercut && go test -count=1 ./...
 	BENCH_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m $(ARGS) ./test/bench/...

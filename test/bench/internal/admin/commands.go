@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-const quotedOutputBytesMax = 300
+const quotedOutputBytesMax = 1000
 
 var httpClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
 
@@ -41,6 +41,18 @@ func (s *system) mrctlOp(want wantText, args ...string) operation {
 	return outputOp(want, func(ctx context.Context) ([]byte, error) {
 		return runCommand(s.Nodes.MrctlCommand(ctx, args...))
 	})
+}
+
+// mrctlUntilOp returns an operation that starts a command which does not end by itself, and is timed
+// until isDone succeeds.
+func (s *system) mrctlUntilOp(isDone step, args ...string) operation {
+	return backgroundOp(func(ctx context.Context) error {
+		_, err := runCommand(s.Nodes.MrctlCommand(ctx, args...))
+		if ctx.Err() != nil {
+			return nil // The error only reports that the command was killed.
+		}
+		return err
+	}, eventually(isDone))
 }
 
 func (s *system) kcatOp(want wantText, args ...string) operation {

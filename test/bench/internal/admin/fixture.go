@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	partitionsPerTopic   = 10  // in the fixtures with many topics
-	createdPartitionsMax = 500 // per request of a fixture, unless one topic has more
+	partitionsPerTopic   = 10         // in the fixtures with many topics
+	createdPartitionsMax = 500        // per request of a fixture, unless one topic has more
+	bufferedRecordsMax   = 10_000_000 // lets a producer buffer all records of a fixture
 )
 
 // recordValue is the value of all records: 200 bytes of JSON.
@@ -35,13 +36,15 @@ type fixture struct {
 	topicID      uint64 // the ID in gRPC; 0 on Kafka
 	recordCount  int
 
-	classicGroup *classicGroup
+	classicGroup     *classicGroup
+	restrictedClient *kgo.Client // logs in as a user with ACLs
 }
 
 // commonFloors can be the peer of a case in any suite.
 var commonFloors = []benchCase{
 	{name: "floor.round-trip", isFloor: true, plan: func(f *fixture) operation {
-		return kafkaOp[kmsg.DescribeClusterResponseBroker](len(f.Brokers), f.toEntry(kmsg.NewPtrDescribeClusterRequest()))
+		return kafkaOp[kmsg.DescribeClusterResponseBroker](len(f.Brokers),
+			f.toEntry(kmsg.NewPtrDescribeClusterRequest()))
 	}},
 	{name: "floor.write", isFloor: true, plan: func(f *fixture) operation {
 		return operation{run: func(ctx context.Context) error { return writeOneRecord(ctx, f.kafka) }}
@@ -109,7 +112,7 @@ func (s *system) dropTopics(topics ...string) step {
 // 16 KiB.
 func (s *system) fill(topics []string, partitions, recordsPerPartition int) step {
 	return func(ctx context.Context) error {
-		client, err := s.connect(kgo.ProducerBatchMaxBytes(16<<10), kgo.MaxBufferedRecords(1<<20),
+		client, err := s.connect(kgo.ProducerBatchMaxBytes(16<<10), kgo.MaxBufferedRecords(bufferedRecordsMax),
 			kgo.ManualFlushing())
 		if err != nil {
 			return err
@@ -132,6 +135,11 @@ func (s *system) fill(topics []string, partitions, recordsPerPartition int) step
 	}
 }
 
+// topicCount returns the number of topics that f.size partitions take in a fixture with many topics.
+func (f *fixture) topicCount() int { return max(1, f.size/partitionsPerTopic) }
+
+func (f *fixture) partitionCount() int { return len(f.topics) * partitionsPerTopic }
+
 // growTopics adds topics with records until f.topics has count of them.
 func (f *fixture) growTopics(ctx context.Context, prefix string, count, partitions, recordsPerPartition int) error {
 	added := numberedNames(prefix, count)[len(f.topics):]
@@ -144,7 +152,8 @@ func (f *fixture) useNewTopic(ctx context.Context, partitions, recordsPerPartiti
 	f.topic = f.uniqueName("topic")
 	f.recordCount = partitions * recordsPerPartition
 	topics := []string{f.topic}
-	if err := sequence(f.createTopics(topics, partitions), f.fill(topics, partitions, recordsPerPartition))(ctx); err != nil {
+	err := sequence(f.createTopics(topics, partitions), f.fill(topics, partitions, recordsPerPartition))(ctx)
+	if err != nil {
 		return err
 	}
 
@@ -157,7 +166,7 @@ func (f *fixture) useNewTopic(ctx context.Context, partitions, recordsPerPartiti
 		return nil
 	}
 
-	description, err := f.describeRPC(ctx, f.topic)
+	description, err := f.describeLinearizably(ctx, f.topic)
 	f.topicID = description.GetTopicId()
 	return err
 }

@@ -222,6 +222,14 @@ func (s *system) toLeaders(topics []string, build func([]topicPartitions) kmsg.R
 	}
 }
 
+// firstOnly keeps the first of the requests.
+func firstOnly(build requestBuilder) requestBuilder {
+	return func(ctx context.Context) ([]addressedRequest, error) {
+		requests, err := build(ctx)
+		return requests[:min(1, len(requests))], err
+	}
+}
+
 func addressByBroker[T any](client *kgo.Client, items map[int32][]T, build func([]T) kmsg.Request) []addressedRequest {
 	return convert(slices.Sorted(maps.Keys(items)), func(broker int32) addressedRequest {
 		return addressedRequest{client.Broker(int(broker)), build(items[broker])}

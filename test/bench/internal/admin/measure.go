@@ -123,8 +123,9 @@ func measure(
 }
 
 func newSample(c benchCase, t timing, slowestWrite, slowestWriteAlone time.Duration) sample {
+	millis := harness.Values(t.runs, func(i interval) float64 { return toMillis(i.duration()) })
 	s := sample{
-		millis:           harness.Median(harness.Values(t.runs, func(i interval) float64 { return toMillis(i.duration()) })),
+		millis:           harness.Median(millis),
 		cpuMillis:        toMillis(t.cpuTime) / float64(len(t.runs)),
 		writeMillis:      toMillis(slowestWrite),
 		writeAloneMillis: toMillis(slowestWriteAlone),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 )
@@ -51,6 +52,33 @@ func fresh(plan func() operation) operation {
 	}
 }
 
+// backgroundOp returns an operation that starts work, and is timed until await returns. Stopping the
+// work is not timed. If the work ends by itself, await is canceled, so that the case fails with the
+// work's error instead of waiting for a result that cannot come.
+func backgroundOp(work, await step) operation {
+	var stop func() error
+	return operation{
+		run: func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			var working errgroup.Group
+			working.Go(func() error {
+				defer cancel()
+				return work(ctx)
+			})
+			stop = func() error {
+				cancel()
+				return working.Wait()
+			}
+
+			if err := await(ctx); err != nil {
+				return errors.Join(err, stop())
+			}
+			return nil
+		},
+		after: func(context.Context) error { return stop() },
+	}
+}
+
 // sequence returns a step that runs the steps until one fails. It skips nil steps.
 func sequence(steps ...step) step {
 	return func(ctx context.Context) error {
@@ -63,6 +91,18 @@ func sequence(steps ...step) step {
 			}
 		}
 		return nil
+	}
+}
+
+// concurrently returns a step that runs all the steps at the same time, and cancels them when one
+// fails.
+func concurrently(steps ...step) step {
+	return func(ctx context.Context) error {
+		group, ctx := errgroup.WithContext(ctx)
+		for _, s := range steps {
+			group.Go(func() error { return s(ctx) })
+		}
+		return group.Wait()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"path"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -34,9 +35,15 @@ func (s *system) dialNodes() error {
 		return invoke(ctx, method, request, response, conn, opts...)
 	}
 
+	// The default backoff of a second would be part of the time that a restarted node needs.
+	reconnect := grpc.ConnectParams{
+		Backoff: backoff.Config{BaseDelay: retryDelay, MaxDelay: retryDelay}, MinConnectTimeout: retryWaitMax,
+	}
+
 	for i := range s.Brokers {
 		conn, err := grpc.NewClient(s.Nodes.ClientAddr(i+1),
 			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(record),
+			grpc.WithConnectParams(reconnect),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.WaitForReady(true)))
 		if err != nil {
 			return err
@@ -88,9 +95,10 @@ func inspectedRPCOp[Request, Response any](
 	}
 }
 
-// describeRPC returns a topic's gRPC description, without waking its partitions.
-func (s *system) describeRPC(ctx context.Context, topic string) (*multiraftv1.DescribeResponse, error) {
-	return s.rpc().Describe(ctx, describeRequest(topic))
+func (s *system) describeLinearizably(ctx context.Context, topic string) (*multiraftv1.DescribeResponse, error) {
+	request := describeRequest(topic)
+	request.Linearizable = true
+	return s.rpc().Describe(ctx, request)
 }
 
 func describeRequest(topic string) *multiraftv1.DescribeRequest {

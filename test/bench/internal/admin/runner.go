@@ -33,8 +33,10 @@ func (r *runner) startKafka(ctx context.Context, selected []suite) (err error) {
 	}
 
 	r.warmUpPerCase = r.warmUpTime / time.Duration(2*max(1, caseCount))
-	config := harness.Config{Name: harness.Kafka, BinDir: r.binDir, UseApacheKafka: true, KafkaSettings: kafkaSettings}
-	r.kafka, err = startSystem(ctx, config, false)
+	r.kafka, err = startSystem(ctx, harness.Config{
+		Name: harness.Kafka, BinDir: r.binDir, UseApacheKafka: true,
+		KafkaSettings: kafkaSettings, KafkaJVMOptions: kafkaJVMOptions,
+	}, false)
 	return err
 }
 
@@ -115,6 +117,9 @@ func (r *suiteRun) measureSizes(ctx context.Context) error {
 		err := harness.RunInRotatingOrder(r.rounds, len(r.measured), func(round, arm int) error {
 			f := r.measured[arm]
 			if err := r.measureRound(ctx, f, sizeIndex, size); err != nil {
+				if ctx.Err() == nil {
+					f.Logf("%v; the end of the log of server %d:\n%s", err, f.entryNode, f.LogTail(f.entryNode))
+				}
 				return fmt.Errorf("%s, size %d, round %d: %w", f.Name, size, round+1, err)
 			}
 			return nil

@@ -23,7 +23,7 @@ func (i interval) overlaps(other interval) bool {
 	return i.start.Before(other.end) && other.start.Before(i.end)
 }
 
-// steadyProducer writes one record at a time to a topic that no case reads or changes.
+// steadyProducer writes one record at a time to its own topic.
 type steadyProducer struct {
 	stopping chan struct{}
 	running  sync.WaitGroup

@@ -26,7 +26,7 @@ var aclSuite = suite{
 		return sequence(f.createACLsOp(otherPrincipal, aclTopics(1)).do, f.restoreACLs)(ctx)
 	},
 	cases: []benchCase{
-		{name: "CreateACLs", goal: goal{peerRatioMax: 0.5}, plan: func(f *fixture) operation {
+		{name: "CreateACLs/all", goal: goal{peerRatioMax: 0.5}, plan: func(f *fixture) operation {
 			return f.createACLsOp(aclPrincipal, aclTopics(f.size)).
 				withSetup(f.deleteACLsOf(new(aclPrincipal))).withCleanup(f.awaitACLs)
 		}},
@@ -45,7 +45,8 @@ var aclSuite = suite{
 				}
 			})
 			request := &kmsg.DeleteACLsRequest{Filters: filters}
-			return kafkaOp[kmsg.DeleteACLsResponseResultMatchingACL](f.size, f.toEntry(request)).withCleanup(f.restoreACLs)
+			return kafkaOp[kmsg.DeleteACLsResponseResultMatchingACL](f.size, f.toEntry(request)).
+				withCleanup(f.restoreACLs)
 		}},
 		{name: "CreateACLs/one", isFlat: true, plan: func(f *fixture) operation {
 			const principal = "User:new"

@@ -23,7 +23,7 @@ const (
 var idleSuite = suite{
 	name: "idle", unit: "idle partitions, in topics of 10", smallSize: 450,
 	grow: func(ctx context.Context, f *fixture, _ int) error {
-		return f.growTopics(ctx, "idle", max(1, f.size/partitionsPerTopic), partitionsPerTopic, 1)
+		return f.growTopics(ctx, "idle", f.topicCount(), partitionsPerTopic, 1)
 	},
 	cases: whenIdle([]benchCase{
 		{
@@ -37,10 +37,14 @@ var idleSuite = suite{
 		{name: "ListOffsets/latest", goal: goal{peerRatioMax: 1.5}, plan: func(f *fixture) operation {
 			return f.listIdleOffsetsOp(latestOffset, 1)
 		}},
-		{name: "ListOffsets/earliest", plan: func(f *fixture) operation { return f.listIdleOffsetsOp(earliestOffset, 0) }},
+		{
+			name: "ListOffsets/earliest",
+			plan: func(f *fixture) operation { return f.listIdleOffsetsOp(earliestOffset, 0) },
+		},
 		{name: "ListOffsets/by-time", plan: func(f *fixture) operation { return f.listIdleOffsetsOp(1, 0) }},
 		{name: "Metadata/all-partitions", plan: func(f *fixture) operation {
-			return kafkaOp[kmsg.MetadataResponseTopicPartition](f.partitionCount(), f.toEntry(kmsg.NewPtrMetadataRequest()))
+			return kafkaOp[kmsg.MetadataResponseTopicPartition](f.partitionCount(),
+				f.toEntry(kmsg.NewPtrMetadataRequest()))
 		}},
 		{name: "DescribeTopicPartitions", plan: describeTopicPartitions},
 		{name: "DescribeLogDirs", plan: func(f *fixture) operation {
@@ -66,9 +70,12 @@ var idleSuite = suite{
 			return inspectedRPCOp(f.rpc().CanStop, &multiraftv1.CanStopRequest{NodeId: 1},
 				func(r *multiraftv1.CanStopResponse) error { return require(r.GetCanStop(), "can_stop", r) })
 		}},
-		{name: "rpc.DescribeRebalancing", peer: onKafka("ListPartitionReassignments"), plan: func(f *fixture) operation {
-			return rpcOp(f.rpc().DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})
-		}},
+		{
+			name: "rpc.DescribeRebalancing", peer: onKafka("ListPartitionReassignments"),
+			plan: func(f *fixture) operation {
+				return rpcOp(f.rpc().DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})
+			},
+		},
 		{name: "mrctl.cluster-health", peer: kcatFloor, plan: func(f *fixture) operation {
 			return f.mrctlOp(lines(1), "cluster", "health") // It exits with an error if the cluster is unhealthy.
 		}},
@@ -132,8 +139,6 @@ func withinWriteWindow(op operation) operation {
 	return op
 }
 
-func (f *fixture) partitionCount() int { return len(f.topics) * partitionsPerTopic }
-
 func (f *fixture) listIdleOffsetsOp(timestamp, wantOffset int64) operation {
 	return f.listOffsetsOp(f.topics, f.partitionCount(), timestamp, wantOffset)
 }
@@ -151,7 +156,8 @@ func (s *system) listOffsetsOp(topics []string, partitionCount int, timestamp, o
 		return request
 	}
 	isValid := func(p kmsg.ListOffsetsResponseTopicPartition) bool { return p.Offset >= offsetMin }
-	return inspectedKafkaOp(partitionCount, s.toLeaders(topics, build), every(fmt.Sprint("offset ", offsetMin), isValid))
+	return inspectedKafkaOp(partitionCount, s.toLeaders(topics, build),
+		every(fmt.Sprint("offset ", offsetMin), isValid))
 }
 
 // describeTopicPartitions reads all pages, because Kafka limits a page to 2,000 partitions.
@@ -172,7 +178,9 @@ func describeTopicPartitions(f *fixture) operation {
 				if next == nil {
 					return nil
 				}
-				request.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
+				request.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{
+					Topic: next.Topic, Partition: next.Partition,
+				}
 			}
 		},
 		after: func(context.Context) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -31,7 +32,9 @@ var topicSuite = suite{
 		{name: "AlterConfigs", plan: replaceConfigs},
 		{name: "DescribeConfigs", plan: func(f *fixture) operation {
 			resources := convert(f.topics, func(topic string) kmsg.DescribeConfigsRequestResource {
-				return kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+				return kmsg.DescribeConfigsRequestResource{
+					ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+				}
 			})
 			hasSettings := func(r kmsg.DescribeConfigsResponseResource) bool { return len(r.Configs) > 0 }
 			return inspectedKafkaOp(f.size, f.toEntry(&kmsg.DescribeConfigsRequest{Resources: resources}),
@@ -55,20 +58,17 @@ var topicSuite = suite{
 			return f.getOp(wantText{"small-", f.size}, "/v1/topics")
 		}},
 		{name: "rpc.AlterTopic", isFlat: true, peer: onKafka("IncrementalAlterConfigs/one"), plan: alterTopic},
-		{name: "rpc.AlterClusterDefaults", isFlat: true, peer: onKafka("IncrementalAlterConfigs/one"), plan: alterDefaults},
+		{
+			name: "rpc.AlterClusterDefaults", isFlat: true, peer: onKafka("IncrementalAlterConfigs/one"),
+			plan: alterDefaults,
+		},
 		{name: "CreateTopics/tenth", plan: func(f *fixture) operation { return createTopics(f, f.tenth()) }},
 		{name: "CreateTopics/one", isFlat: true, plan: func(f *fixture) operation { return createTopics(f, 1) }},
 		{name: "Metadata/auto-create-fiftieth", plan: autoCreateTopics},
 		{name: "CreatePartitions/tenth", plan: createPartitions},
 		{name: "DeleteTopics/tenth", plan: func(f *fixture) operation { return deleteTopics(f, f.tenth()) }},
 		{name: "DeleteTopics/one", isFlat: true, plan: func(f *fixture) operation { return deleteTopics(f, 1) }},
-		{name: "rpc.CreateTopic", isFlat: true, peer: onKafka("CreateTopics/one"), plan: func(f *fixture) operation {
-			const topic = "created"
-			request := &multiraftv1.CreateTopicRequest{Name: topic, Partitions: 1, Replicas: uint32(len(f.Brokers))}
-			return inspectedRPCOp(f.rpc().CreateTopic, request,
-				func(r *multiraftv1.CreateTopicResponse) error { return require(r.GetReady(), "ready", r) }).
-				withCleanup(f.dropTopics(topic))
-		}},
+		{name: "rpc.CreateTopic", isFlat: true, peer: onKafka("CreateTopics/one"), plan: createTopic},
 		{name: "rpc.AddPartitions", isFlat: true, peer: onKafka("CreateTopics/one"), plan: addPartition},
 		{name: "rpc.DeleteTopic", isFlat: true, peer: onKafka("DeleteTopics/one"), plan: func(f *fixture) operation {
 			return f.deleteFirstTopicOp().withCleanup(f.undeleteFirstTopicOp().do)
@@ -97,10 +97,12 @@ func (f *fixture) newRetention() int64 {
 }
 
 func (f *fixture) alterRetentionOp(topics []string) operation {
+	return f.alterSettingOp(topics, retentionSetting, func() any { return f.newRetention() })
+}
+
+func (f *fixture) alterSettingOp(topics []string, name string, value func() any) operation {
 	return kafkaOp[kmsg.IncrementalAlterConfigsResponseResource](len(topics), f.newToEntry(func() kmsg.Request {
-		configs := []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: retentionSetting, Value: new(fmt.Sprint(f.newRetention()))},
-		}
+		configs := []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new(fmt.Sprint(value()))}}
 		resources := convert(topics, func(topic string) kmsg.IncrementalAlterConfigsRequestResource {
 			return kmsg.IncrementalAlterConfigsRequestResource{
 				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, Configs: configs,
@@ -189,6 +191,22 @@ func deleteTopics(f *fixture, count int) operation {
 	return fresh(func() operation {
 		topics := numberedNames(f.uniqueName("deleted"), count)
 		return f.deleteTopicsOp(topics).withSetup(f.createTopics(topics, 1))
+	})
+}
+
+func (s *system) createTopicRequest(name string, partitions int) *multiraftv1.CreateTopicRequest {
+	requestID := client.NewRequestID()
+	return &multiraftv1.CreateTopicRequest{
+		Name: name, Partitions: uint32(partitions), Replicas: uint32(len(s.Brokers)), RequestId: requestID[:],
+	}
+}
+
+func createTopic(f *fixture) operation {
+	return fresh(func() operation {
+		topic := f.uniqueName("created")
+		return inspectedRPCOp(f.rpc().CreateTopic, f.createTopicRequest(topic, 1),
+			func(r *multiraftv1.CreateTopicResponse) error { return require(r.GetReady(), "ready", r) }).
+			withCleanup(f.dropTopics(topic))
 	})
 }
 

@@ -12,11 +12,14 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const wideRecordsPerPartition = 100
+const (
+	wideRecordsPerPartition = 100
+	topicPartitionsMax      = 1000 // the limit of multiraftd
+)
 
 // wideSuite reads and describes one topic with many partitions.
 var wideSuite = suite{
-	name: "wide", unit: "partitions of one topic, with 100 records each", smallSize: 100,
+	name: "wide", unit: "partitions of one topic, with 100 records each", smallSize: 100, sizeMax: topicPartitionsMax,
 	grow: func(ctx context.Context, f *fixture, _ int) error {
 		return f.useNewTopic(ctx, f.size, wideRecordsPerPartition)
 	},
@@ -58,9 +61,14 @@ var wideSuite = suite{
 		{name: "http.read/all", peer: kcatConsume, plan: func(f *fixture) operation {
 			return f.getOp(wantText{`"offset"`, f.recordCount}, f.recordsPath())
 		}},
-		{name: "http.read/one-partition", isFlat: true, peer: roundTripFloor, plan: func(f *fixture) operation {
-			return f.getOp(wantText{`"offset"`, 1}, f.recordsPath()+"?partition=0&from=-1")
-		}},
+		{
+			name: "http.read/one-partition", isFlat: true, peer: onKafka("Fetch/one-partition"),
+			plan: func(f *fixture) operation {
+				return f.getOp(wantText{`"offset"`, 1}, f.recordsPath()+"?partition=0&from=-1")
+			},
+		},
+		{name: "Fetch/one-partition", isFlat: true, plan: fetchOnePartition},
+		{name: "rpc.AppendOnce", isFlat: true, peer: writeFloor, plan: appendOnce},
 		{name: "http.append", isFlat: true, peer: writeFloor, plan: appendOverHTTP},
 		{name: "http.console-topic", peer: onKafka("ListOffsets/one-topic"), plan: func(f *fixture) operation {
 			return f.getOp(wantText{f.topic, 1}, "/topic?name="+f.topic)
@@ -72,9 +80,10 @@ var wideSuite = suite{
 			return kafkaOp[kmsg.MetadataResponseTopicPartition](f.size, f.toEntry(metadataRequest([]string{f.topic})))
 		}},
 		{name: "rpc.Describe/local", peer: onKafka("Metadata/wide-topic"), plan: func(f *fixture) operation {
-			return listRPCOp(f.rpc().Describe, describeRequest(f.topic), (*multiraftv1.DescribeResponse).GetPartitions, f.size)
+			return listRPCOp(f.rpc().Describe, describeRequest(f.topic),
+				(*multiraftv1.DescribeResponse).GetPartitions, f.size)
 		}},
-		{name: "rpc.Describe/linearizable", peer: onKafka("ListOffsets/one-topic"), plan: describeLinearizably},
+		{name: "rpc.Describe/linearizable", peer: onKafka("ListOffsets/one-topic"), plan: describeEndOffsets},
 		{name: "rpc.DescribeGroup", isFlat: true, peer: roundTripFloor, plan: describeRaftGroup},
 	},
 }
@@ -87,6 +96,25 @@ func (f *fixture) kcatConsumeOp(records int, flags ...string) operation {
 
 func (f *fixture) recordsPath() string { return "/v1/topics/" + f.topic + "/records" }
 
+func fetchOnePartition(f *fixture) operation {
+	return fetchOp(1, firstOnly(f.toLeaders([]string{f.topic}, func(topics []topicPartitions) kmsg.Request {
+		topics[0].partitions = topics[0].partitions[:1]
+		return fetchRequest(topics, smallFetchBytes)
+	})))
+}
+
+func appendOnce(f *fixture) operation {
+	records := &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: recordValue}}}
+	request := &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
+		TopicId: f.topicID, Partition: 1, Content: &multiraftv1.AppendItem_Records{Records: records},
+	}}
+
+	return inspectedRPCOp(f.rpc().AppendOnce, request, func(r *multiraftv1.AppendOnceResponse) error {
+		f.recordCount++
+		return checkCount("records", int(r.GetReceipt().GetCount()), 1)
+	})
+}
+
 func appendOverHTTP(f *fixture) operation {
 	return outputOp(wantText{`"count":1`, 1}, func(ctx context.Context) ([]byte, error) {
 		output, err := f.sendHTTP(ctx, http.MethodPost, f.recordsPath()+"?partition=1", recordValue)
@@ -97,7 +125,7 @@ func appendOverHTTP(f *fixture) operation {
 	})
 }
 
-func describeLinearizably(f *fixture) operation {
+func describeEndOffsets(f *fixture) operation {
 	request := describeRequest(f.topic)
 	request.Linearizable = true
 	return inspectedRPCOp(f.rpc().Describe, request, func(r *multiraftv1.DescribeResponse) error {
@@ -114,10 +142,11 @@ func recordCountOf(topic *multiraftv1.DescribeResponse) (count int) {
 
 func describeRaftGroup(f *fixture) operation {
 	request := new(multiraftv1.DescribeGroupRequest)
-	findGroup := inspectedRPCOp(f.rpc().Describe, describeRequest(f.topic), func(r *multiraftv1.DescribeResponse) error {
-		request.GroupId = r.GetPartitions()[0].GetGroupId()
-		return nil
-	})
+	findGroup := inspectedRPCOp(f.rpc().Describe, describeRequest(f.topic),
+		func(r *multiraftv1.DescribeResponse) error {
+			request.GroupId = r.GetPartitions()[0].GetGroupId()
+			return nil
+		})
 	return listRPCOp(f.rpc().DescribeGroup, request, (*multiraftv1.DescribeGroupResponse).GetReplicas, len(f.Brokers)).
 		withSetup(once(findGroup.do))
 }

@@ -45,6 +45,11 @@ var kafkaSettings = []string{
 	"log.segment.delete.delay.ms=0",
 }
 
+// kafkaJVMOptions leave out the info level, at which Kafka logs a line for each item of some requests.
+var kafkaJVMOptions = []string{
+	"-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+}
+
 // system is a running cluster with its clients.
 type system struct {
 	*harness.Cluster

@@ -19,8 +19,10 @@ const (
 	rpcPrefix = "rpc."
 )
 
+// suites ends with the largest fixture, because Kafka need not delete the last one.
 var suites = []suite{
-	aclSuite, groupSuite, topicSuite, wideSuite, idleSuite,
+	aclSuite, groupSuite, topicSuite, wideSuite, partitionSuite, memberSuite, entitySuite, jobSuite,
+	batchSuite, enforcedSuite, placementSuite, mirrorSuite, idleSuite,
 }
 
 // suite is a fixture and the cases that share it. It gets new multiraftd clusters.
@@ -28,6 +30,7 @@ type suite struct {
 	name      string
 	unit      string // what the size counts
 	smallSize int
+	sizeMax   int // if set, limits the large size whatever the scale
 
 	// grow brings the fixture from the size previous, which is 0 at first, to f.size.
 	grow func(ctx context.Context, f *fixture, previous int) error
@@ -39,8 +42,8 @@ type suite struct {
 
 // benchCase is one row of the results.
 type benchCase struct {
-	// name starts with the Kafka request, or with "rpc.", "mrctl." or "http." and the operation. A
-	// variant can follow after a slash.
+	// name starts with the Kafka request, or with a prefix such as "rpc.", "mrctl." or "http." and the
+	// operation. A variant can follow after a slash.
 	name      string
 	alsoSends []string // further requests in the timed step
 	plan      func(*fixture) operation
@@ -89,8 +92,11 @@ func (c benchCase) requests() []string {
 
 // sizes returns the small and the large size.
 func (s suite) sizes(scale float64) [2]int {
-	small := max(2, int(math.Round(float64(s.smallSize)*scale)))
-	return [2]int{small, small * sizeFactor}
+	size := max(2, int(math.Round(float64(s.smallSize)*scale)))
+	if s.sizeMax > 0 {
+		size = min(size, s.sizeMax/sizeFactor)
+	}
+	return [2]int{size, size * sizeFactor}
 }
 
 // selectCases returns the cases that any of the selectors names.

@@ -30,8 +30,9 @@ type Config struct {
 	// Servers is the number of servers. 0 selects ServerCount.
 	Servers int
 
-	UseApacheKafka bool
-	KafkaSettings  []string // broker settings, each as name=value
+	UseApacheKafka  bool
+	KafkaSettings   []string // broker settings, each as name=value
+	KafkaJVMOptions []string // if set, used instead of the options in Kafka's start scripts
 
 	Binary string   // if set, the multiraftd binary to run instead of the one in BinDir
 	Flags  []string // additional flags for `multiraftd start`
@@ -212,6 +213,7 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers, sp
 		SASLBrokerAddrs: c.SASLBrokers,
 		TLS:             config.TLS,
 		Settings:        config.KafkaSettings,
+		JVMOptions:      config.KafkaJVMOptions,
 	}
 
 	if config.TLS {
@@ -255,6 +257,14 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers, sp
 
 func (c *Cluster) kafkaLogFile(i int) string {
 	return filepath.Join(c.dir, fmt.Sprintf("server%d.log", i+1))
+}
+
+// LogTail returns the end of a server's log.
+func (c *Cluster) LogTail(brokerID int) string {
+	if c.Nodes != nil {
+		return c.Nodes.LogTail(brokerID)
+	}
+	return localcluster.ReadLogTail(c.kafkaLogFile(brokerID - 1))
 }
 
 // Kill sends SIGKILL to a server and waits for its exit.
