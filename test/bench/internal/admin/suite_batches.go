@@ -6,7 +6,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const receivedJobsMax = 1000 // per call of Receive, and of RedriveDeadLetters
+const receivedJobsMax = 1000 // per call of Receive, AcknowledgeBatch and RedriveDeadLetters
 
 // In batchSuite, the topic has one partition with one batch, which has about 1 MB at the large size.
 var batchSuite = suite{
@@ -27,6 +27,7 @@ var batchSuite = suite{
 			name: "rpc.Receive/one-job", alsoSends: []string{"rpc.Acknowledge"}, isFlat: true,
 			peer: onKafka("ShareFetch/one-job"), plan: receiveOneJob,
 		},
+		{name: "rpc.AcknowledgeBatch/tenth", peer: writeFloor, plan: acknowledgeBatch},
 		{name: "rpc.RestoreQueuePartition", peer: writeFloor, plan: withDeadRecords(func(d deadRecords) operation {
 			return d.restoreOp().withCleanup(d.describeOp().do)
 		})},
@@ -107,6 +108,33 @@ func (f *fixture) finishJobs(ctx context.Context, queue string, count int, actio
 		return rpcOp(f.rpc().Acknowledge,
 			&multiraftv1.AcknowledgeRequest{Group: queue, Receipt: job.GetReceipt(), Action: action}).do
 	})...)(ctx)
+}
+
+func acknowledgeBatch(f *fixture) operation {
+	count := min(f.tenth(), receivedJobsMax)
+	return fresh(func() operation {
+		queue := f.uniqueName("jobs")
+		request := &multiraftv1.AcknowledgeBatchRequest{Group: queue}
+		receive := inspectedRPCOp(f.rpc().Receive,
+			&multiraftv1.ReceiveRequest{Group: queue, MaxRecords: uint32(count), WaitMs: timeoutMillis},
+			func(r *multiraftv1.ReceiveResponse) error {
+				for _, job := range r.GetRecords() {
+					request.Acknowledgements = append(request.Acknowledgements, &multiraftv1.AcknowledgeRequest{
+						Receipt: job.GetReceipt(), Action: multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT,
+					})
+				}
+				return nil
+			})
+
+		allSucceeded := func(r *multiraftv1.AcknowledgeBatchResponse) error {
+			if err := checkCount("results", len(r.GetResults()), count); err != nil {
+				return err
+			}
+			return every("success", (*multiraftv1.AcknowledgeResult).GetSucceeded)(r.GetResults())
+		}
+		return inspectedRPCOp(f.rpc().AcknowledgeBatch, request, allSucceeded).
+			withSetup(f.createQueueOp(queue).do, receive.do).withCleanup(f.deleteQueueOp(queue).do)
+	})
 }
 
 // deadRecords describes a queue in which every other record is to be dead, so that each dead record
