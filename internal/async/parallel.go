@@ -2,6 +2,8 @@ package async
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -28,8 +30,15 @@ func Try(ctx context.Context, limit, n int, f func(ctx context.Context, i int) e
 
 // ForEach calls f for each i in [0, n), at most limit at a time, and waits for all calls.
 func ForEach(limit, n int, f func(i int)) {
-	_ = Try(context.Background(), limit, n, func(_ context.Context, i int) error { // cannot fail
-		f(i)
-		return nil
-	})
+	// A goroutine takes many calls, because growing a new stack can cost as much as a short call.
+	var wg sync.WaitGroup
+	var taken atomic.Int64
+	for range min(max(1, limit), n) {
+		wg.Go(func() {
+			for i := int(taken.Add(1)); i <= n; i = int(taken.Add(1)) {
+				f(i - 1)
+			}
+		})
+	}
+	wg.Wait()
 }

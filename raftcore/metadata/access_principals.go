@@ -112,6 +112,10 @@ func checkCertificateCanMatch(user string) error {
 // distinguishedNameMistake returns the cause and the fix, or "" for a correct name and for an ordinary user.
 func distinguishedNameMistake(user string) string {
 	const printSubject = "openssl x509 -in FILE -noout -subject -nameopt RFC2253"
+	if !strings.Contains(user, "=") {
+		return ""
+	}
+
 	_, isParsed := acl.ParseDistinguishedName(user)
 	hasCommonName := commonNamePattern.MatchString(user)
 

@@ -70,8 +70,11 @@ func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 // RecordBytes returns the size of a partition's records on this node, or false if the partition has
 // no local replica.
 func (d *Local) RecordBytes(p *metav1.Partition) (int64, bool) {
-	st := d.broker.statusCollector.LocalReplicaStatus(d.Table(), raftcore.GroupID(p.GetGroupId()))
-	return st.GetRecordBytes(), st != nil
+	h, ok := d.Table().Replica(raftcore.GroupID(p.GetGroupId()))
+	if !ok || h.Status.Load() == nil {
+		return 0, false
+	}
+	return h.Status.Load().Bytes, true
 }
 
 // DiskBytes returns the free space and the total size of this node's disk.

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -132,24 +133,58 @@ func (c *Counters) countResponse(resp kmsg.Response) (count int) {
 			}
 		}
 	default:
-		count += c.countErrorFields(reflect.ValueOf(resp).Elem())
+		v := reflect.ValueOf(resp).Elem()
+		count += c.countErrorFields(v, errorLayoutOf(v.Type()))
 	}
 	return count
 }
 
 // countErrorFields uses reflection to count the ErrorCode fields of a kmsg struct and of the
 // structs in its slices.
-func (c *Counters) countErrorFields(v reflect.Value) (count int) {
-	if code := v.FieldByName("ErrorCode"); code.IsValid() {
-		count += c.countError(int16(code.Int()))
+func (c *Counters) countErrorFields(v reflect.Value, layout *errorLayout) (count int) {
+	if layout.codeField != nil {
+		count += c.countError(int16(v.FieldByIndex(layout.codeField).Int()))
 	}
 
-	for i := range v.NumField() {
-		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
-			for j := range f.Len() {
-				count += c.countErrorFields(f.Index(j))
-			}
+	for _, list := range layout.lists {
+		elements := v.Field(list.field)
+		for i := range elements.Len() {
+			count += c.countErrorFields(elements.Index(i), list.element)
 		}
 	}
 	return count
+}
+
+// errorLayout locates the ErrorCode fields in a kmsg struct, because finding a field by its name in each
+// element would take as long as building the response.
+type errorLayout struct {
+	codeField []int // nil if the struct has no ErrorCode
+	lists     []errorList
+}
+
+// errorList is a slice field whose elements have error codes.
+type errorList struct {
+	field   int
+	element *errorLayout
+}
+
+var errorLayouts sync.Map // reflect.Type to *errorLayout
+
+func errorLayoutOf(t reflect.Type) *errorLayout {
+	if known, ok := errorLayouts.Load(t); ok {
+		return known.(*errorLayout)
+	}
+
+	code, _ := t.FieldByName("ErrorCode")
+	layout := &errorLayout{codeField: code.Index}
+	for i := range t.NumField() {
+		if f := t.Field(i).Type; f.Kind() == reflect.Slice && f.Elem().Kind() == reflect.Struct {
+			if element := errorLayoutOf(f.Elem()); element.codeField != nil || element.lists != nil {
+				layout.lists = append(layout.lists, errorList{i, element})
+			}
+		}
+	}
+
+	errorLayouts.Store(t, layout)
+	return layout
 }
