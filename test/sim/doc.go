@@ -8,6 +8,7 @@
 //	make sim SEEDS=5000 ARGS=-registry  run only the short schema registry scenario
 //	make sim SEEDS=5000 ARGS=-queues    run only the short queue scenario
 //	make sim SEEDS=5000 ARGS=-tiering   run only a scenario with tiered topics
+//	make sim SEEDS=5000 ARGS=-quiesced  run only the short quiesced read scenario
 //	make sim-selftest                   check that every mutation is detected
 //
 // A sweep prints one digest of the traces of all its seeds. A change that only moves or renames

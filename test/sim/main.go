@@ -47,6 +47,9 @@ func (o options) runSeed(seed uint64, logLine func(string)) sweep.Result {
 	if o.sweep.QueuesOnly {
 		return runQueueScenario(seed, logLine)
 	}
+	if o.sweep.QuiescedOnly {
+		return runQuiescedReadScenario(seed, logLine)
+	}
 	if o.sweep.TieringOnly {
 		return runTieringScenario(seed, logLine)
 	}
@@ -116,6 +119,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.BoolVar(&o.sweep.RegistryOnly, "registry", false, "run only the short schema registry scenario, for every seed")
 	fs.BoolVar(&o.sweep.QueuesOnly, "queues", false, "run only the short queue scenario, for every seed")
 	fs.BoolVar(&o.sweep.TieringOnly, "tiering", false, "run only a scenario with tiered topics, for every seed")
+	fs.BoolVar(&o.sweep.QuiescedOnly, "quiesced", false, "run only the short quiesced read scenario, for every seed")
 	fs.BoolVar(&o.sweep.StoreOnly, "store", false, "run only the short scenario of one store, for every seed")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	fs.BoolVar(&o.sweep.LikelyScenarioOnly, "likely", false,
@@ -146,6 +150,9 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	case o.sweep.TieringOnly && (o.overloadScenarioPartitions > 0 || o.sweep.MirrorOnly || o.sweep.RegistryOnly ||
 		o.sweep.QueuesOnly || o.sweep.StoreOnly):
 		invalid = errors.New("mrsim: -tiering cannot be combined with another scenario")
+	case o.sweep.QuiescedOnly && (o.overloadScenarioPartitions > 0 || o.sweep.MirrorOnly || o.sweep.RegistryOnly ||
+		o.sweep.QueuesOnly || o.sweep.StoreOnly || o.sweep.TieringOnly):
+		invalid = errors.New("mrsim: -quiesced cannot be combined with another scenario")
 	case o.sweep.LikelyScenarioOnly && !o.runAsSweepWorker:
 		invalid = errors.New("mrsim: -likely needs -worker")
 	case o.verbose && o.seed == 0:

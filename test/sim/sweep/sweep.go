@@ -23,6 +23,7 @@ type Options struct {
 	MirrorOnly           bool          // run only the mirror scenario
 	RegistryOnly         bool          // run only the schema registry scenario
 	QueuesOnly           bool          // run only the queue scenario
+	QuiescedOnly         bool          // run only the scenario of reads from quiesced leaders
 	TieringOnly          bool          // run only a scenario with tiered topics
 	StoreOnly            bool          // run only the scenario of one store
 	LikelyScenarioOnly   bool          // run only the scenario that is likely to detect the mutation, if any
@@ -40,6 +41,8 @@ func (o Options) scenarioFlag() string {
 		return "-registry"
 	case o.QueuesOnly:
 		return "-queues"
+	case o.QuiescedOnly:
+		return "-quiesced"
 	case o.TieringOnly:
 		return "-tiering"
 	case o.StoreOnly:
