@@ -55,6 +55,12 @@ func (s *system) mrctlUntilOp(isDone step, args ...string) operation {
 	}, eventually(isDone))
 }
 
+// mrctlOffers reports whether the help of a command has a word. The baseline may lack a flag.
+func (s *system) mrctlOffers(ctx context.Context, word string, command ...string) (bool, error) {
+	help, err := runCommand(s.Nodes.MrctlCommand(ctx, append(command, "--help")...))
+	return bytes.Contains(help, []byte(word)), err
+}
+
 func (s *system) kcatOp(want wantText, args ...string) operation {
 	args = slices.Concat([]string{"-b", strings.Join(s.Brokers, ",")}, args)
 	return outputOp(want, func(ctx context.Context) ([]byte, error) {

@@ -19,7 +19,7 @@ var aclSuite = suite{
 	name: "acls", unit: "ACLs", smallSize: 500,
 	grow: func(ctx context.Context, f *fixture, previous int) error {
 		if previous == 0 && f.Nodes != nil {
-			if err := f.Nodes.PrepareACLs(ctx); err != nil {
+			if err := f.acceptACLs(ctx); err != nil {
 				return err
 			}
 		}
@@ -76,6 +76,15 @@ var aclSuite = suite{
 			return f.getOp(wantText{"acl-", 1}, "/acls")
 		}},
 	},
+}
+
+// acceptACLs makes multiraftd store ACLs without enforcing them. Release 0.6.0 does so by default.
+func (s *system) acceptACLs(ctx context.Context) error {
+	needsCommand, err := s.mrctlOffers(ctx, "prepare", "cluster", "authorization")
+	if err != nil || !needsCommand {
+		return err
+	}
+	return s.Nodes.PrepareACLs(ctx)
 }
 
 func explainAccess(f *fixture) operation {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -110,8 +109,8 @@ func runMirror(f *fixture) operation {
 	// Release 0.6.0 has neither that check nor the flag.
 	const noProtection = "--no-protection"
 	addFlag := func(ctx context.Context) error {
-		help, err := runCommand(f.Nodes.MrctlCommand(ctx, "mirror", "run", "--help"))
-		if bytes.Contains(help, []byte(noProtection)) {
+		hasFlag, err := f.mrctlOffers(ctx, noProtection, "mirror", "run")
+		if hasFlag {
 			args = append(args, noProtection)
 		}
 		return err
