@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -179,6 +180,10 @@ func listTransactionsFilter(
 	}, unknownStates
 }
 
+// concurrentDescriptionsMax is how many transactional IDs of one request are described at a time. Those of
+// one coordinator share a ReadIndex request.
+const concurrentDescriptionsMax = 256
+
 // DescribeTransactions describes transactional IDs that this node coordinates.
 func (h *Handler) DescribeTransactions(
 	ctx context.Context, req *kmsg.DescribeTransactionsRequest,
@@ -188,9 +193,15 @@ func (h *Handler) DescribeTransactions(
 
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	mentions := handler.RepeatCounter[string]{}
-	for _, id := range req.TransactionalIDs {
+	errs := make([]error, len(req.TransactionalIDs))
+	for i, id := range req.TransactionalIDs {
+		errs[i] = cmp.Or(h.authorizer.AuthorizeTransactionalID(ctx, req, id), mentions.Add(id))
+	}
+
+	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(errs))
+	async.ForEach(concurrentDescriptionsMax, len(errs), func(i int) {
 		var d *multiraftv1.DescribeTransactionResponse
-		err := cmp.Or(h.authorizer.AuthorizeTransactionalID(ctx, req, id), mentions.Add(id), ctx.Err())
+		id, err := req.TransactionalIDs[i], cmp.Or(errs[i], ctx.Err())
 		if err == nil && id == "" {
 			err = transaction.ErrInvalidID
 		}
@@ -219,8 +230,8 @@ func (h *Handler) DescribeTransactions(
 			got.Topics = append(got.Topics, topic)
 		}
 
-		resp.TransactionStates = append(resp.TransactionStates, got)
-	}
+		resp.TransactionStates[i] = got
+	})
 
 	return resp
 }
