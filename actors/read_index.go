@@ -102,7 +102,8 @@ func completeRead(reply EndOffsetReply, s *partition.Summary, term uint64) {
 // Complete replies with the offsets in a quiesced leader's status, without involving the replica. The
 // caller must have confirmed the leadership with a majority (invariant 79).
 func (m *ReadEndOffset) Complete(leader *Status) {
-	s := partition.Summary{LogStart: leader.LogStart, LastStable: leader.LastStable, HighWatermark: leader.HighWatermark}
+	var s partition.Summary
+	s.LogStart, s.LastStable, s.HighWatermark = leader.LogStart, leader.LastStable, leader.HighWatermark
 	s.CleanEnd = leader.CleanEnd
 	completeRead(m.Reply, &s, leader.Term)
 }

@@ -124,7 +124,8 @@ func corruptTopicCases() corruptionCases {
 			return topic(w, func(t *metav1.Topic) { t.Name = "a/b" })
 		},
 		"a request used twice": func(w *fixture) func(*store.Batch) {
-			return topic(w, func(t *metav1.Topic) { t.RequestId = slices.Collect(w.machine.State().Topics())[0].RequestId })
+			first := slices.Collect(w.machine.State().Topics())[0]
+			return topic(w, func(t *metav1.Topic) { t.RequestId = first.RequestId })
 		},
 		"a partition without replicas": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas = nil })

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -90,7 +89,9 @@ func TestMonitoringWakesNoPartition(t *testing.T) {
 			"the topic's page":   func() error { return c.getPage("/topic?name=idle") },
 			"the last records":   func() error { return c.getPage("/v1/topics/idle/records") },
 		} {
-			time.Sleep(2 * time.Second) // on the fake clock; the Raft groups quiesce at the next tick
+			testkit.Eventually(t, "all Raft groups are quiesced", func() bool {
+				return c.clusterMetric("replicas_quiet") == 3*(partitions+coordinatorCount)
+			})
 			woken := c.increaseOf("replica_quiet_ends_total", func() { must(t, ask()) })
 
 			// The console also lists the consumer groups, which wakes each replica of each coordinator.
@@ -132,7 +133,8 @@ func TestGroupRequestsTakeOneStepPerCoordinator(t *testing.T) {
 			}
 		})
 		if iterations > len(groups)/4 {
-			t.Errorf("OffsetFetch of %d groups took %d loop iterations, want a few per coordinator", len(groups), iterations)
+			t.Errorf("OffsetFetch of %d groups took %d loop iterations, want a few per coordinator",
+				len(groups), iterations)
 		}
 
 		entries := c.increaseOf("replica_entries_proposed_total", func() {

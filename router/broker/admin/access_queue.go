@@ -187,7 +187,8 @@ func (b *accessBatch) mergedWith(c *metav1.ChangeAccess) *metav1.ChangeAccess {
 
 // isMergeable reports whether c has only users and quotas. An ACL or a setting can affect any other change.
 func isMergeable(c *metav1.ChangeAccess) bool {
-	return proto.Equal(c, &metav1.ChangeAccess{Users: c.GetUsers(), Gone: c.GetGone(), ClientQuotas: c.GetClientQuotas()})
+	mergeable := &metav1.ChangeAccess{Users: c.GetUsers(), Gone: c.GetGone(), ClientQuotas: c.GetClientQuotas()}
+	return proto.Equal(c, mergeable)
 }
 
 // subjectsOf returns the user names and the quota entities that c changes.

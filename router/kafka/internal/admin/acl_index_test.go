@@ -23,7 +23,8 @@ func TestACLIndexSelectsLikeScan(t *testing.T) {
 	for range 2000 {
 		rules := new(acl.Rules)
 		for range rnd.IntN(40) {
-			pattern := acl.Pattern{Resource: acl.Resource{Kind: acl.Group, Name: pick(names)}, Prefixed: rnd.IntN(2) == 0}
+			resource := acl.Resource{Kind: acl.Group, Name: pick(names)}
+			pattern := acl.Pattern{Resource: resource, Prefixed: rnd.IntN(2) == 0}
 			rules = rules.With(acl.Rule{
 				Principal: pick(principals), Host: acl.AnyHost, Operation: acl.Read, Pattern: pattern,
 			})
