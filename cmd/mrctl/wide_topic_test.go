@@ -139,3 +139,53 @@ func TestReadOpensOnlySmallPartitionsAhead(t *testing.T) {
 		}
 	})
 }
+
+// slowOutput is a stdout that lets the command's background work finish before each write returns.
+type slowOutput struct {
+	bytes.Buffer
+	afterWrite func()
+}
+
+func (o *slowOutput) Write(p []byte) (int, error) {
+	defer o.afterWrite()
+	return o.Buffer.Write(p)
+}
+
+// Unread streams would fill the node's response buffer, and the node would disconnect the command.
+func TestReadLeavesNoStreamUnread(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		const small, large, valueBytes = 4, 4, 600 << 10
+		c := startCluster(t, 1)
+		c.cluster.CreateTopic("t", small+large)
+		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, valueBytes)}})
+		testkit.Must(t, err)
+		for i := range 3 * large {
+			testkit.Must(t, c.cluster.Append("t", small+i%large, bytes.Clone(batch)))
+		}
+
+		var open atomic.Int64
+		countOpen := grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+			newStream grpc.Streamer, opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			open.Add(1)
+			context.AfterFunc(ctx, func() { open.Add(-1) })
+			return newStream(ctx, desc, conn, method, opts...)
+		})
+
+		var openMax int64
+		stdout := &slowOutput{afterWrite: func() {
+			testkit.AdvanceClock(t, 100*time.Millisecond)
+			openMax = max(openMax, open.Load())
+		}}
+
+		var stderr bytes.Buffer
+		args := []string{"--addr", c.cluster.Addrs()[0], "consume", "t"}
+		code := run(t.Context(), args, strings.NewReader(""), stdout, &stderr, nodes.DialOption(t), countOpen)
+		if want := 3 * large * (valueBytes + 1); code != cli.ExitOK || stdout.Len() != want || openMax != 1 {
+			t.Errorf("consume exited with %d after %d bytes, with %d open streams; want 0, %d and 1: %s",
+				code, stdout.Len(), openMax, want, &stderr)
+		}
+	})
+}

@@ -323,7 +323,10 @@ func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]*par
 			return readers, err
 		}
 		r.skipRetentionGaps(reader, cfg)
-		readers = append(readers, &partitionReader{Reader: reader, partition: cfg.Partition, minOffset: from})
+		readers = append(readers, &partitionReader{
+			Reader: reader, partition: cfg.Partition, minOffset: from,
+			reopen: func() (*client.Reader, error) { return c.NewReaderOf(desc, cfg) },
+		})
 	}
 
 	return readers, nil

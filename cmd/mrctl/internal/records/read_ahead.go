@@ -3,68 +3,96 @@ package records
 import (
 	"bufio"
 	"context"
+	"errors"
+	"io"
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
 )
 
 const (
-	// partitionsAheadMax limits the partitions that are opened before their turn.
+	// partitionsAheadMax limits the partitions that are loaded before their turn.
 	partitionsAheadMax = 8
 	// smallPartitionBytesMax is the size up to which opening a partition takes a large part of its time.
 	smallPartitionBytesMax = 1 << 20
+	// recordOverheadBytes is about the memory of an empty client.Record.
+	recordOverheadBytes = 128
 )
 
 // partitionReader reads the records of one partition that the command selects.
 type partitionReader struct {
 	*client.Reader
 	partition uint32
-	minOffset int64 // Next skips records below this offset
+	minOffset int64                          // Next skips records below this offset
+	reopen    func() (*client.Reader, error) // returns another reader of the same records
 
-	first     chan readResult // the result of the read that startRead has begun, or nil
+	loading   chan struct{} // closed when the read of startLoad has ended; nil without one
+	isLoaded  bool
+	loaded    []client.Record
 	readBytes int
-}
-
-type readResult struct {
-	record client.Record
-	err    error
 }
 
 // Next is like client.Reader.Next.
 func (pr *partitionReader) Next(ctx context.Context) (rec client.Record, err error) {
-	if pr.first == nil {
-		return pr.read(ctx)
+	if pr.loading != nil {
+		<-pr.loading
+		pr.loading = nil
 	}
 
-	result := <-pr.first
-	pr.first = nil
-	return result.record, result.err
-}
-
-func (pr *partitionReader) read(ctx context.Context) (client.Record, error) {
 	for {
-		rec, err := pr.Reader.Next(ctx)
-		pr.readBytes += rec.Bytes()
+		switch {
+		case !pr.isLoaded:
+			rec, err = pr.Reader.Next(ctx)
+		case len(pr.loaded) == 0:
+			pr.loaded, err = nil, io.EOF
+		default:
+			rec, pr.loaded = pr.loaded[0], pr.loaded[1:]
+		}
+
+		pr.readBytes += rec.Bytes() + recordOverheadBytes
 		if err != nil || rec.Offset >= pr.minOffset {
 			return rec, err
 		}
 	}
 }
 
-// startRead reads the first record in the background. The next call of a method must be Next.
-func (pr *partitionReader) startRead(ctx context.Context, reads *sync.WaitGroup) {
-	first := make(chan readResult, 1)
-	pr.first = first
-	reads.Go(func() {
-		rec, err := pr.read(ctx)
-		first <- readResult{rec, err}
+// startLoad reads the whole partition in the background, if it is small. It leaves no stream open,
+// because an unread one would hold megabytes of its node's response buffer.
+func (pr *partitionReader) startLoad(ctx context.Context, loads *sync.WaitGroup) {
+	done := make(chan struct{})
+	pr.loading = done
+	loads.Go(func() {
+		defer close(done)
+		pr.loaded, pr.isLoaded = loadIfSmall(ctx, pr.reopen)
 	})
+}
+
+// loadIfSmall returns all records, or false. After an error, the partition is read again in its turn,
+// which reports the error after the records that precede it.
+func loadIfSmall(ctx context.Context, open func() (*client.Reader, error)) (records []client.Record, ok bool) {
+	reader, err := open()
+	if err != nil {
+		return nil, false
+	}
+	defer reader.Close()
+
+	for size := 0; size <= smallPartitionBytesMax; {
+		rec, err := reader.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return records, true
+		}
+		if err != nil {
+			break
+		}
+		records, size = append(records, rec), size+rec.Bytes()+recordOverheadBytes
+	}
+	return nil, false
 }
 
 // printInOrder prints one partition after another.
 //
-// While the partitions are small, it opens more and more of the next ones, which hides their round
-// trips. After a large one it opens none, because an open stream buffers megabytes here and on its node.
+// While the partitions are small, it loads more and more of the next ones, which hides their round
+// trips. After a large one it loads none, because the beginning of a large partition is read twice.
 func (r *readOptions) printInOrder(
 	ctx context.Context, readers []*partitionReader, out *bufio.Writer, remaining int64,
 ) (err error) {
@@ -76,7 +104,7 @@ func (r *readOptions) printInOrder(
 	ahead, opened := 0, 0
 	for i, pr := range readers {
 		for opened = max(opened, i+1); opened <= i+ahead && opened < len(readers); opened++ {
-			readers[opened].startRead(ctx, &reads)
+			readers[opened].startLoad(ctx, &reads)
 		}
 
 		remaining, err = r.printPartition(ctx, pr, out, remaining)
