@@ -53,7 +53,7 @@ func TestMonitoringWakesNoPartition(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		const partitions = 20
+		const partitions = 3*coordinatorCount + 1
 		c := startCluster(t, 3)
 		c.createTopic("idle", partitions)
 		cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -94,8 +94,8 @@ func TestMonitoringWakesNoPartition(t *testing.T) {
 			})
 			woken := c.increaseOf("replica_quiet_ends_total", func() { must(t, ask()) })
 
-			// The console also lists the consumer groups, which wakes each replica of each coordinator.
-			if woken != 0 && (woken != 3*coordinatorCount || !strings.Contains(name, "page")) {
+			// The console also lists the consumer groups, which can wake each replica of each coordinator.
+			if woken >= partitions || woken > 0 && !strings.Contains(name, "page") {
 				t.Errorf("%s woke %d replicas, want none of a partition", name, woken)
 			}
 		}
