@@ -114,8 +114,10 @@ func TestBatchCacheOmitsDeletedRecords(t *testing.T) {
 		}
 
 		deleteJob(f)
-		if f.delivers(1, 5) || f.delivers(1, 5) {
-			t.Errorf("%s: a fetch delivered the deleted job, want none", name)
+		for range 2 { // the first fetch may fill the cache again
+			if f.delivers(1, 5) {
+				t.Errorf("%s: a fetch delivered the deleted job, want none", name)
+			}
 		}
 		if got := f.delivers(1, 6); got == f.log.isAborted {
 			t.Errorf("%s: delivery of the next job = %v, want %v", name, got, !got)
