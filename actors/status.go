@@ -139,8 +139,8 @@ type PublishedStatus struct {
 	// Changes, if set, records the Raft group's ID whenever the replica's status summary (StatusSummary)
 	// changes.
 	Changes *Changes
-	// LeaderChanged, if set, is signaled whenever Status.Leader changes.
-	LeaderChanged *async.Signal
+	// Progressed, if set, is signaled whenever Status.Leader changes, or the metadata replica's Applied.
+	Progressed *async.Signal
 
 	latestStatus atomic.Pointer[Status]
 	term         atomic.Uint64 // see CurrentTerm
@@ -192,8 +192,9 @@ func (b *PublishedStatus) CurrentTerm() uint64 {
 func (b *PublishedStatus) publish(s *Status) {
 	before := b.latestStatus.Swap(s)
 	b.Changes.recordIfSummaryChanged(before, s)
-	if b.LeaderChanged != nil && (before == nil || before.Leader != s.Leader) {
-		b.LeaderChanged.Notify()
+	if b.Progressed != nil && (before == nil || before.Leader != s.Leader ||
+		s.Group == raftcore.MetadataGroup && before.Applied != s.Applied) {
+		b.Progressed.Notify()
 	}
 
 	b.watches.notifyIfLeadershipChanged(before, s)

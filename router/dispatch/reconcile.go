@@ -376,9 +376,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Campaign = campaign
 	cfg.FirstProposal = b.restartsAfterUndelete[g] * proposalIDsPerActorStart
 	cfg.Writer = b.logWriter
-	cfg.Status = &actors.PublishedStatus{
-		Changes: b.replicaStatusCache.statusChanges, LeaderChanged: &b.cfg.Tables.changed,
-	}
+	cfg.Status = &actors.PublishedStatus{Changes: b.replicaStatusCache.statusChanges, Progressed: &b.cfg.Tables.changed}
 	cfg.Ticks = &actors.TickCount{}
 
 	self := ctx.Self()

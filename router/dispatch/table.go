@@ -78,8 +78,9 @@ type Table struct {
 	changed  *async.Signal
 }
 
-// NextChange returns a channel that is closed when the Router next publishes a table, or when the node
-// learns of a new leader. Call it before reading the state to wait for, from the latest table.
+// NextChange returns a channel that is closed when the Router next publishes a table, the metadata
+// replica applies an entry, or the node learns of a new leader. Call it before reading the state to wait
+// for, from the latest table.
 func (t *Table) NextChange() <-chan struct{} { return t.changed.Next() }
 
 // NewTable returns a routing table that no Router has published, for a fake of Core.

@@ -6,13 +6,17 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc/credentials/insecure"
 
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -206,6 +210,33 @@ func TestBulkChangesKeepResultsApart(t *testing.T) {
 		}
 		if len(stored) != 86 {
 			t.Errorf("DescribeClientQuotas() lists %d quotas, want 86", len(stored))
+		}
+	})
+}
+
+func TestNodeStatusAwaitsMetadataIndex(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		admin := withAdminClients(c, insecure.NewCredentials()).adminClient
+		before, err := admin.NodeStatus(c.ctx, &multiraftv1.NodeStatusRequest{NodeId: 2})
+		must(t, err)
+
+		const topics = 5
+		want := before.GetMetadataApplied() + topics
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			got, err := admin.NodeStatus(c.ctx, &multiraftv1.NodeStatusRequest{NodeId: 2, AwaitMetadataApplied: want})
+			if err != nil || got.GetMetadataApplied() < want {
+				t.Errorf("NodeStatus() = index %d, %v, want at least %d", got.GetMetadataApplied(), err, want)
+			}
+		})
+
+		testkit.AdvanceClock(t, 10*time.Millisecond)
+		for i := range topics {
+			c.createTopic(fmt.Sprint("t", i), 1)
 		}
 	})
 }

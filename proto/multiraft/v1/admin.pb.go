@@ -4921,9 +4921,11 @@ type NodeStatusRequest struct {
 	// If true, the response includes the field activity.
 	Activity bool `protobuf:"varint,81,opt,name=activity,proto3" json:"activity,omitempty"`
 	// If present, the response includes the field clients.
-	Clients       *ListClientsRequest `protobuf:"bytes,82,opt,name=clients,proto3" json:"clients,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Clients *ListClientsRequest `protobuf:"bytes,82,opt,name=clients,proto3" json:"clients,omitempty"`
+	// The node first waits until it has applied the metadata up to this index, or the call times out.
+	AwaitMetadataApplied uint64 `protobuf:"varint,83,opt,name=await_metadata_applied,json=awaitMetadataApplied,proto3" json:"await_metadata_applied,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *NodeStatusRequest) Reset() {
@@ -4989,6 +4991,13 @@ func (x *NodeStatusRequest) GetClients() *ListClientsRequest {
 		return x.Clients
 	}
 	return nil
+}
+
+func (x *NodeStatusRequest) GetAwaitMetadataApplied() uint64 {
+	if x != nil {
+		return x.AwaitMetadataApplied
+	}
+	return 0
 }
 
 // NodeStatusResponse is the local state of one node.
@@ -9684,13 +9693,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"sureOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12#\n" +
-	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"\xb9\x01\n" +
+	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"\xef\x01\n" +
 	"\x11NodeStatusRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
 	"\bactivity\x18Q \x01(\bR\bactivity\x12:\n" +
-	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\"\xcb\r\n" +
+	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\x124\n" +
+	"\x16await_metadata_applied\x18S \x01(\x04R\x14awaitMetadataApplied\"\xcb\r\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +

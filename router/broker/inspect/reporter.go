@@ -68,6 +68,11 @@ func (s *StatusReporter) NodeStatus(
 	if n := raftcore.NodeID(req.GetNodeId()); n != 0 && n != s.deps.Backend.Node() {
 		return s.statusCollector.relayStatusQuery(ctx, n, req)
 	}
+	if index := req.GetAwaitMetadataApplied(); index > 0 {
+		if err := s.deps.AwaitMetadataIndex(ctx, raftcore.Index(index)); err != nil {
+			return nil, err
+		}
+	}
 
 	resp := s.statusCollector.nodeStatus(ctx, req)
 	if req.GetActivity() {

@@ -97,7 +97,10 @@ func (s *Admin) awaitPeers(ctx context.Context, index raftcore.Index) {
 	ctx, cancel := withPartOfDeadline(asThisNode(ctx), peerMetadataWaitMax)
 	defer cancel()
 
-	req := &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}}
+	req := &multiraftv1.NodeStatusRequest{
+		GroupIds: []uint64{uint64(raftcore.MetadataGroup)}, AwaitMetadataApplied: uint64(index),
+	}
+
 	var wg sync.WaitGroup
 	for _, n := range s.meta().Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
@@ -105,6 +108,7 @@ func (s *Admin) awaitPeers(ctx context.Context, index raftcore.Index) {
 			continue
 		}
 
+		// A node of release 0.6.0 responds without waiting, and must be asked again.
 		wg.Go(func() {
 			s.deps.CallTracker.PollUntil(ctx, func() bool {
 				status, err := request.ForwardToNode[multiraftv1.NodeStatusResponse](ctx, s.deps.Routes,

@@ -90,8 +90,12 @@ func (s *Proposer) AwaitCurrentMetadata(ctx context.Context) error {
 	if _, err := s.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup); err != nil {
 		return err
 	}
+	return s.awaitRouter(ctx)
+}
 
-	// The replica has applied the changes, but they can still be in the Router's mailbox.
+// awaitRouter waits until the routing table has the changes that the metadata replica has applied. They
+// can still be in the Router's mailbox.
+func (s *Proposer) awaitRouter(ctx context.Context) error {
 	published := make(dispatch.Barrier)
 	s.backend.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: published})
 
