@@ -73,7 +73,7 @@ func newCacheFixture(t *testing.T, responseBufferBytes int) *cacheFixture {
 func (f *cacheFixture) delivers(g raftcore.GroupID, o raftcore.Offset) bool {
 	f.t.Helper()
 	c, err := f.service.collect(f.t.Context(), &dispatch.ReplicaHandle{Group: g}, &f.target, share.Source{},
-		[]share.Delivery{{Span: share.SpanOf(o), Attempt: 1}}, 1<<20)
+		[]share.Delivery{{Span: share.SpanOf(o), Attempt: 1}}, 1<<20, true)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -117,7 +117,8 @@ func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) 
 		return dead.ranges[len(dead.ranges)-1].End, nil
 	}
 
-	c, err := w.service.collect(ctx, w.replica, w.target, share.Source{AlwaysInflate: true}, wanted, deadLetterBytesMax)
+	src := share.Source{AlwaysInflate: true}
+	c, err := w.service.collect(ctx, w.replica, w.target, src, wanted, deadLetterBytesMax, true)
 	if err != nil && c.Unreadable.End > from { // the next run tries these remote records again
 		w.unreadableErr = err
 		return c.Unreadable.End, nil

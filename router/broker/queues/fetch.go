@@ -327,5 +327,5 @@ func (f *fetcher) read(
 	src := share.Source{
 		AlwaysInflate: f.isForReceive, NowMillis: res.NowMillis, Retried: res.Retried, NewFrom: res.NewFrom,
 	}
-	return f.service.collect(ctx, h, t, src, res.Deliveries, f.BytesMax-f.bytes)
+	return f.service.collect(ctx, h, t, src, res.Deliveries, f.BytesMax-f.bytes, true)
 }

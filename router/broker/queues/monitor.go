@@ -241,7 +241,9 @@ func (m *monitor) probeIfUnattended(
 		return last.probed
 	}
 
-	c, readErr := m.service.collect(ctx, p.replica, t, share.Source{NowMillis: res.NowMillis}, res.Deliveries, 1)
+	// No worker would use a cached copy of this batch.
+	src := share.Source{NowMillis: res.NowMillis}
+	c, readErr := m.service.collect(ctx, p.replica, t, src, res.Deliveries, 1, false)
 	c.Batches = nil // free them while the settlement waits
 	err = m.service.run(ctx, t, func(reply func(error)) share.Request {
 		return res.NewSettle(share.Findings{Empty: c.Empty, Delayed: c.Delayed}, reply)

@@ -14,9 +14,10 @@ import (
 )
 
 // collect reads the wanted records from a local replica. It returns only the first ones if
-// they exceed bytesMax or the disk is slow. It sets the functions and the cache of src.
+// they exceed bytesMax or the disk is slow. It sets the functions of src, and its cache if usesCache is true.
 func (s *Service) collect(
 	ctx context.Context, h *dispatch.ReplicaHandle, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
+	usesCache bool,
 ) (share.Collected, error) {
 	if queuecontrol.IsTrackingQueue(t.group.GetName()) {
 		src.NowMillis = 0 // a dead letter is never delayed
@@ -27,7 +28,9 @@ func (s *Service) collect(
 		key:         batchCacheKey{h.Group, t.subscription.ID, t.subscription.Settings.ReadCommitted},
 		loadSummary: func() (partition.Summary, error) { return s.logs.Summary(ctx, h) },
 	}
-	src.Cache = cache
+	if usesCache {
+		src.Cache = cache
+	}
 
 	release := func() {}
 	defer func() { release() }()
