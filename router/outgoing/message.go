@@ -53,11 +53,11 @@ func NewMessage(parts [][]byte) *Message {
 }
 
 // AppendBytes appends b to the message. A small b is copied, and a large b is only referenced. The
-// last byte of b is always copied, because GRPCBuffers requires the message to end in CopiedBytes.
+// message never modifies b.
 func (m *Message) AppendBytes(b []byte) {
-	if last := len(b) - 1; last >= copiedPartBytesMax {
-		m.uncopiedSlices = append(m.uncopiedSlices, uncopiedSlice{len(m.CopiedBytes), b[:last]})
-		b = b[last:]
+	if len(b) > copiedPartBytesMax {
+		m.uncopiedSlices = append(m.uncopiedSlices, uncopiedSlice{len(m.CopiedBytes), b})
+		return
 	}
 	m.CopiedBytes = append(m.CopiedBytes, b...)
 }
@@ -121,8 +121,9 @@ func (m *Message) Release() {
 // all of them.
 //
 // To detect that moment, it is enough to watch for the release of the buffer behind CopiedBytes.
-// gRPC reads the buffers in order, and the message's last bytes are always in CopiedBytes.
+// gRPC reads the buffers in order, and the message is made to end in CopiedBytes.
 func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
+	m.copyLastByte()
 	*m.copiedBytesBuffer = m.CopiedBytes
 	own := mem.NewBuffer(m.copiedBytesBuffer, notifyingBufferPool(onWritten))
 	defer own.Free()
@@ -136,6 +137,19 @@ func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 		}
 	})
 	return all
+}
+
+// copyLastByte moves the message's last byte to CopiedBytes, unless it is already there.
+func (m *Message) copyLastByte() {
+	if !m.HasUncopiedSlices() {
+		return
+	}
+
+	if p := &m.uncopiedSlices[len(m.uncopiedSlices)-1]; p.offsetInCopiedBytes == len(m.CopiedBytes) {
+		last := len(p.bytes) - 1
+		m.CopiedBytes = append(m.CopiedBytes, p.bytes[last])
+		p.bytes = p.bytes[:last]
+	}
 }
 
 // notifyingBufferPool is a mem.BufferPool that calls its function when gRPC returns a message's

@@ -49,6 +49,38 @@ func TestMessageBuffersMatchInput(t *testing.T) {
 	}
 }
 
+func TestNetBuffersKeepLargeSlicesWhole(t *testing.T) {
+	batch := make([]byte, copiedPartBytesMax+1)
+	m := NewMessage([][]byte{batch, batch})
+	defer m.Release()
+	m.AppendBytes(batch)
+	m.AppendBytes(batch)
+
+	got := m.NetBuffers()
+	if len(got) != 2 || len(got[0]) != len(batch) || len(got[1]) != len(batch) || &got[1][0] != &batch[0] {
+		t.Errorf("NetBuffers() has %d buffers, want only the 2 appended slices", len(got))
+	}
+}
+
+func TestGRPCBuffersNotifyAfterLastSlice(t *testing.T) {
+	batch := bytes.Repeat([]byte{7}, copiedPartBytesMax+1)
+	m := NewMessage([][]byte{batch})
+	m.CopiedBytes = append(m.CopiedBytes, 1)
+	m.AppendBytes(batch)
+
+	isWritten := false
+	buffers := m.GRPCBuffers(func() { isWritten = true })
+	for i, b := range buffers {
+		if isWritten {
+			t.Fatalf("onWritten was called before buffer %d of %d was freed, want it last", i+1, len(buffers))
+		}
+		b.Free()
+	}
+	if !isWritten {
+		t.Error("onWritten was not called after all buffers were freed")
+	}
+}
+
 func TestMemoryNotReusedWhileGRPCReads(t *testing.T) {
 	var all sync.WaitGroup
 	for seed := range uint64(8) {
