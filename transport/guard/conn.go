@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/multiraftd/multiraftd/transport/tlsbatch"
 )
 
 const (
@@ -178,8 +181,12 @@ func (c *conn) writeWithTimeout(f func() error) error {
 }
 
 // WriteBuffers writes b to a connection. If the connection comes from a NonHTTP2 Listener, it uses
-// vectored I/O to minimize system calls.
+// vectored I/O to minimize system calls. For TLS, see tlsbatch.WriteBuffers.
 func WriteBuffers(to net.Conn, b net.Buffers) error {
+	if encrypted, ok := to.(*tls.Conn); ok {
+		return tlsbatch.WriteBuffers(encrypted, b)
+	}
+
 	c, ok := to.(*conn)
 	if !ok || !c.listener.nonHTTP2 {
 		_, err := b.WriteTo(to)
