@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/share"
 	"github.com/multiraftd/multiraftd/transport/guard"
+	"github.com/multiraftd/multiraftd/transport/tlsbatch"
 )
 
 // Connection limits. The request limits are in conn.go.
@@ -26,6 +27,9 @@ const (
 	// consumer reads from its socket only when it polls, and Kafka allows five minutes between
 	// polls by default.
 	writeTimeout = 5 * time.Minute
+	// tlsBudgetDivisor gives the memory for collecting TLS records, as a fraction of the request size
+	// limit. That is 5 MiB on the smallest node, and 16 MiB on a large one.
+	tlsBudgetDivisor = 4
 	// Minimum time between two log warnings about disconnected clients.
 	disconnectWarningInterval = time.Second
 )
@@ -67,6 +71,7 @@ type Server struct {
 	shareMembers   *share.Members
 	shareSessions  *share.Sessions
 	redirectBudget redirect.Budget
+	tlsBudget      *tlsbatch.Budget
 	deferral       deferralSwitch
 	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
 	// order.
@@ -87,6 +92,7 @@ func NewServer(cfg Config) *Server {
 	s.fetchSessions = fetchsession.NewCache(cfg.Broker.RequestBytesMax())
 	s.shareMembers = share.NewMembers(cfg.Broker.RequestBytesMax())
 	s.shareSessions = share.NewSessions(cfg.Broker.Queues(), cfg.Broker.RequestBytesMax())
+	s.tlsBudget = tlsbatch.NewBudget(cfg.Broker.RequestBytesMax() / tlsBudgetDivisor)
 
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
@@ -161,7 +167,7 @@ func (s *Server) serveConn(raw net.Conn, l *listener) {
 	defer raw.Close() //nolint:errcheck // it is of no use any more
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 
-	c, peeked, err := l.security.handshakeTLS(ctx, raw)
+	c, peeked, err := l.security.handshakeTLS(ctx, raw, s.tlsBudget)
 	if err != nil {
 		if err = ignoreDisconnect(ctx, err); err != nil {
 			l.security.TLS.Complain(guard.ClientHost(ctx), err)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/multiraftd/multiraftd/transport/tlsbatch"
 )
 
 // tlsHandshakeByte is the first byte of a TLS connection. A valid Kafka request never starts with
@@ -14,7 +16,9 @@ const tlsHandshakeByte = 0x16
 
 // handshakeTLS performs the TLS handshake if TLS is configured. If TLS is optional and the client
 // uses plaintext, it returns the raw connection and the byte that it read to detect this.
-func (s *ListenerSecurity) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, peeked []byte, err error) {
+func (s *ListenerSecurity) handshakeTLS(
+	ctx context.Context, raw net.Conn, budget *tlsbatch.Budget,
+) (c net.Conn, peeked []byte, err error) {
 	if s.TLS == nil {
 		return raw, nil, nil
 	}
@@ -35,7 +39,7 @@ func (s *ListenerSecurity) handshakeTLS(ctx context.Context, raw net.Conn) (c ne
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 
-	t := tls.Server(&peekedConn{raw, peeked}, s.tlsConfig())
+	t := tlsbatch.Server(&peekedConn{raw, peeked}, s.tlsConfig(), budget)
 	return t, nil, t.HandshakeContext(ctx)
 }
 

@@ -1,13 +1,19 @@
 package kafka_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/binary"
+	"math/rand/v2"
+	"net"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -97,6 +103,78 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 		w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
 		if !w.isClosedByNode() {
 			t.Error("the Kafka connection stayed open after an HTTP request, want it closed")
+		}
+	})
+}
+
+// recordCounter counts the TLS records that a client receives.
+type recordCounter struct {
+	net.Conn
+	count    *atomic.Int64
+	unparsed []byte
+}
+
+func (r *recordCounter) Read(b []byte) (int, error) {
+	const headerBytes = 5
+	n, err := r.Conn.Read(b)
+	r.unparsed = append(r.unparsed, b[:n]...)
+	for len(r.unparsed) >= headerBytes {
+		size := headerBytes + int(binary.BigEndian.Uint16(r.unparsed[3:]))
+		if size > len(r.unparsed) {
+			break
+		}
+		r.unparsed = r.unparsed[size:]
+		r.count.Add(1)
+	}
+	return n, err
+}
+
+// Batches share TLS records, although each is too large to be copied into the encoded response.
+func TestTLSFetchFillsRecords(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		paths, clientTLS := writeCertificates(t)
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
+		producer := c.kafkaClient(tlsDialer(t, clientTLS), kgo.DefaultProduceTopic("t"))
+		create := kmsg.NewPtrCreateTopicsRequest()
+		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}
+		_, err := create.RequestWith(c.ctx, producer)
+		must(t, err)
+
+		random := rand.NewChaCha8([32]byte{})
+		values := make([][]byte, 150)
+		for i := range values {
+			values[i] = make([]byte, 4500)
+			_, err := random.Read(values[i])
+			must(t, err)
+			must(t, producer.ProduceSync(c.ctx, &kgo.Record{Value: values[i]}).FirstErr())
+		}
+
+		var count atomic.Int64
+		network := testkit.NetworkOf(t)
+		clientTLS.ServerName = "127.0.0.1"
+		consumer := c.kafkaClient(kgo.ConsumeTopics("t"),
+			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+				plain, err := network.Dial(ctx, addr)
+				if err != nil {
+					return nil, err
+				}
+				return tls.Client(&recordCounter{Conn: plain, count: &count}, clientTLS), nil
+			}))
+		for read := 0; read < len(values); {
+			fetches := consumer.PollFetches(c.ctx)
+			must(t, fetches.Err())
+			for _, r := range fetches.Records() {
+				if !bytes.Equal(r.Value, values[read]) {
+					t.Fatalf("record %d differs from the produced one", read)
+				}
+				read++
+			}
+		}
+
+		if got := int(count.Load()); got >= len(values) {
+			t.Errorf("the consumer received %d TLS records for %d batches, want fewer records", got, len(values))
 		}
 	})
 }
