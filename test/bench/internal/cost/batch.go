@@ -14,11 +14,14 @@ import (
 
 // These are positions in a Kafka record batch.
 const (
-	lengthEnd     = 12 // the batch's length field counts the bytes from here
-	crcStart      = 17
-	crcEnd        = 21 // the CRC covers the bytes from here
-	sequenceStart = 53
-	sequenceEnd   = 57
+	lengthStart          = 8
+	lengthEnd            = 12 // the batch's length field counts the bytes from here
+	crcStart             = 17
+	crcEnd               = 21 // the CRC covers the bytes from here
+	lastOffsetDeltaStart = 23
+	sequenceStart        = 53
+	sequenceEnd          = 57
+	headerEnd            = 61
 )
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)

@@ -53,8 +53,11 @@ type kafkaConn struct {
 	sent, received int32 // the last correlation IDs
 }
 
-func dialKafka(ctx context.Context, addr string) (*kafkaConn, error) {
-	conn, err := dial(ctx, addr)
+func dialKafka(ctx context.Context, l leader) (*kafkaConn, error) {
+	conn, err := dial(ctx, l.addr)
+	if err == nil && l.tlsConfig != nil {
+		conn, err = startTLS(ctx, conn, l)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -132,7 +132,7 @@ func verifyPartitions(ctx context.Context, leaders []leader, b batch) error {
 	defer disconnect()
 
 	for _, l := range leaders {
-		conn, err := dialKafka(ctx, l.addr)
+		conn, err := dialKafka(ctx, l)
 		if err != nil {
 			return fmt.Errorf("reading back: %w", err)
 		}

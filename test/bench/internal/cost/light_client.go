@@ -2,15 +2,10 @@ package cost
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/multiraftd/multiraftd/internal/async"
 )
 
 // LightClient lets other benchmarks use this package's load generator, which costs almost no CPU time. It
@@ -51,14 +46,8 @@ func NewLightClient(ctx context.Context, admin *kgo.Client, s Shape, topics ...s
 		recordsPerBatch: s.RecordsPerBatch, valueBytes: s.ValueBytes,
 		batchesPerRequest: s.BatchesPerRequest, requestsInFlight: s.RequestsInFlight,
 	}
-	c := &LightClient{workload: w, batch: newBatch(w, producerID)}
-	for _, l := range leaders {
-		for i := range s.Connections {
-			first, end := i*len(l.partitions)/s.Connections, (i+1)*len(l.partitions)/s.Connections
-			c.leaders = append(c.leaders, leader{addr: l.addr, partitions: l.partitions[first:end]})
-		}
-	}
-	return c, nil
+	leaders = divideLeaders(leaders, s.Connections)
+	return &LightClient{workload: w, leaders: leaders, batch: newBatch(w, producerID)}, nil
 }
 
 // BatchBytes returns the size of a batch.
@@ -127,7 +116,11 @@ func (c *LightClient) Consume(ctx context.Context) (batches int, err error) {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 
-	return c.Batches(), c.readTopic(ctx, make([]*kafkaConn, len(c.leaders)))
+	r, err := newBacklogReader(ctx, c.leaders, ReadOptions{})
+	if err == nil {
+		_, err = r.ReadAll(ctx)
+	}
+	return c.Batches(), err
 }
 
 // ConsumeRepeatedly is like Consume, but reads the topic again and again for at least the duration d.
@@ -138,74 +131,13 @@ func (c *LightClient) ConsumeRepeatedly(
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 
-	conns := make([]*kafkaConn, len(c.leaders))
-	err = c.readTopic(ctx, conns)
+	r, err := newBacklogReader(ctx, c.leaders, ReadOptions{})
+	if err == nil {
+		_, err = r.ReadAll(ctx)
+	}
 	for began := time.Now(); err == nil && elapsed <= d; elapsed = time.Since(began) {
-		err = c.readTopic(ctx, conns)
+		_, err = r.ReadAll(ctx)
 		batches += c.Batches()
 	}
 	return batches, elapsed, err
-}
-
-// readTopic reads every batch once. It opens the connections that are nil, for the lifetime of ctx.
-func (c *LightClient) readTopic(ctx context.Context, conns []*kafkaConn) error {
-	return async.Try(ctx, len(conns), len(conns), func(_ context.Context, i int) (err error) {
-		if conns[i] == nil {
-			conns[i], err = dialKafka(ctx, c.leaders[i].addr)
-		}
-
-		offsets := map[int32]int64{}
-		for isDone := false; err == nil && !isDone; {
-			isDone, err = c.fetchNext(conns[i], c.leaders[i], offsets)
-		}
-		return err
-	})
-}
-
-// fetchNext fetches once from the partitions that have unread batches, and advances their offsets.
-func (c *LightClient) fetchNext(conn *kafkaConn, l leader, offsets map[int32]int64) (isDone bool, err error) {
-	topic := kmsg.FetchRequestTopic{Topic: l.partitions[0].topic}
-	for _, unread := range l.partitions {
-		if offsets[unread.index] < unread.endOffset {
-			p := kmsg.NewFetchRequestTopicPartition()
-			p.Partition, p.FetchOffset, p.PartitionMaxBytes = unread.index, offsets[unread.index], fetchBytesMax
-			topic.Partitions = append(topic.Partitions, p)
-		}
-	}
-	if len(topic.Partitions) == 0 {
-		return true, nil
-	}
-
-	req, resp := kmsg.NewPtrFetchRequest(), &kmsg.FetchResponse{Version: fetchVersion}
-	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = fetchVersion, tailWaitMillis, 1, 50<<20
-	req.Topics = []kmsg.FetchRequestTopic{topic}
-	if err := conn.send(req); err != nil {
-		return false, err
-	}
-	if err := conn.receive(resp); err != nil {
-		return false, err
-	}
-
-	hasAdvanced := false
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-				return false, fmt.Errorf("fetching %s/%d: %w", t.Topic, p.Partition, err)
-			}
-
-			for data := p.RecordBatches; len(data) >= c.BatchBytes(); data = data[c.BatchBytes():] {
-				if got := int64(binary.BigEndian.Uint64(data)); got != offsets[p.Partition] {
-					return false, fmt.Errorf("fetching %s/%d: got offset %d, want %d",
-						t.Topic, p.Partition, got, offsets[p.Partition])
-				}
-				offsets[p.Partition] += c.batch.records
-				hasAdvanced = true
-			}
-		}
-	}
-
-	if !hasAdvanced {
-		return false, fmt.Errorf("the response of %s has no batch, and the error code %d", l.addr, resp.ErrorCode)
-	}
-	return false, nil
 }

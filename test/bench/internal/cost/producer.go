@@ -36,7 +36,7 @@ func newProducer(ctx context.Context, w workload, l leader, b batch) (*producer,
 			l.addr, len(l.partitions), w.batchesPerRequest)
 	}
 
-	conn, err := dialKafka(ctx, l.addr)
+	conn, err := dialKafka(ctx, l)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func newProducer(ctx context.Context, w workload, l leader, b batch) (*producer,
 		return p, nil
 	}
 
-	consumerConn, err := dialKafka(ctx, l.addr)
+	consumerConn, err := dialKafka(ctx, l)
 	if err != nil {
 		return nil, err
 	}

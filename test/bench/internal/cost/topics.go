@@ -2,6 +2,7 @@ package cost
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"slices"
@@ -26,7 +27,20 @@ func (p *partition) String() string { return fmt.Sprintf("%s/%d", p.topic, p.ind
 // leader is a node and the partitions that it leads, grouped by topic.
 type leader struct {
 	addr       string
+	tlsConfig  *tls.Config // nil for plaintext
 	partitions []*partition
+}
+
+// divideLeaders returns an element for each connection to each leader, with a share of its partitions.
+func divideLeaders(leaders []leader, connections int) (shares []leader) {
+	for _, l := range leaders {
+		for i := range connections {
+			share := l
+			share.partitions = l.partitions[i*len(l.partitions)/connections : (i+1)*len(l.partitions)/connections]
+			shares = append(shares, share)
+		}
+	}
+	return shares
 }
 
 // createTopics creates the workload's topics, and returns their leaders and a new producer ID.
@@ -72,9 +86,11 @@ func findLeaders(ctx context.Context, admin *kgo.Client, topics []string) ([]lea
 		return nil, err
 	}
 
+	tlsConfig, _ := admin.OptValue(kgo.DialTLSConfig).(*tls.Config)
 	leaders := make([]leader, len(resp.Brokers))
 	for i, b := range resp.Brokers {
 		leaders[i].addr = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		leaders[i].tlsConfig = tlsConfig
 	}
 
 	for _, t := range resp.Topics {
