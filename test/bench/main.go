@@ -33,7 +33,7 @@ var cases = []struct {
 	{"grpc", grpc.Run, "mrbench against three nodes; also compares builds and flags (1 minute)"},
 	{"kafka", kafka.Run, "Apache Kafka's own tools and hard loads, compared with Kafka (50 minutes; -short for 3)"},
 	{"cost", cost.Run, "CPU time and work per batch, compared with a minimal server and other builds (3 minutes)"},
-	{"speed", speed.Run, "reads, cloud volumes and serial stages, compared with another build (root; 15 minutes)"},
+	{"speed", speed.Run, "reads, fan-out, volumes and serial stages, compared with other builds (root; 25 minutes)"},
 	{"tiering", tiering.Run, "remote reads, a move and a paused object store (14 minutes; -short for 2)"},
 	{"startup", startup.Run, "the time to the first consumed record, compared with Kafka and kfake (3 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},

@@ -81,7 +81,7 @@ func (l load) newClient(ctx context.Context, c *harness.Cluster, name string) (*
 
 	var topics []string
 	for left := l.partitions; left > 0; left -= topicPartitionsMax {
-		topic := fmt.Sprint(name, "-", len(topics))
+		topic := topicName(name, len(topics))
 		topics = append(topics, topic)
 		_, err := harness.CreateTopicWithReplicas(ctx, admin, topic, min(left, topicPartitionsMax), len(c.Brokers))
 		if err == nil && c.Nodes != nil {
@@ -116,6 +116,9 @@ func (l load) newClient(ctx context.Context, c *harness.Cluster, name string) (*
 	_, err = client.Produce(ctx, l.partitions)
 	return client, err
 }
+
+// topicName returns the name of one of the topics that newClient creates.
+func topicName(name string, index int) string { return fmt.Sprint(name, "-", index) }
 
 func megabytes(client *cost.LightClient, batches int) float64 {
 	return float64(batches) * float64(client.BatchBytes()) / 1e6

@@ -44,6 +44,11 @@ func (t storedTopic) String() string {
 	return fmt.Sprintf("%d KiB, in the journal", t.batchKiB)
 }
 
+// load returns the requests that write the topic with one batch per Raft entry.
+func (t storedTopic) load() load {
+	return load{t.batchKiB, t.partitions, readConnections, t.partitions / readConnections, 1}
+}
+
 // readFunc reads one topic, and adds its values to r.
 type readFunc func(c *harness.Cluster, t storedTopic, client *cost.LightClient, r *result) error
 
@@ -79,12 +84,12 @@ func compareReplays(ctx context.Context, o *options) ([]series, error) {
 }
 
 // compareReads lets the builds take turns on one data directory, so that they read the same pages. The
-// baseline writes that directory, because it may be unable to open that of a newer build.
+// first baseline writes that directory, because it may be unable to open that of a newer build.
 func compareReads(
 	ctx context.Context, o *options, systems []harness.Config, topics []storedTopic, read readFunc,
 ) ([]series, error) {
 	writers := slices.DeleteFunc(slices.Clone(systems), func(c harness.Config) bool {
-		return c.Name == harness.Multiraftd && o.baseline != ""
+		return len(o.baselines) > 0 && c.Name != baselineName && !c.UseApacheKafka
 	})
 
 	return withClusters(ctx, writers, func(clusters []*harness.Cluster) ([]series, error) {
@@ -138,8 +143,7 @@ func (s *filledServer) fill(ctx context.Context, binary string, scale float64) e
 			}
 		}
 
-		l := load{t.batchKiB, t.partitions, readConnections, t.partitions / readConnections, 1}
-		client, err := l.newClient(ctx, s.Cluster, fmt.Sprint("stored", i))
+		client, err := t.load().newClient(ctx, s.Cluster, fmt.Sprint("stored", i))
 		if err != nil {
 			return err
 		}

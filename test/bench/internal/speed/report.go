@@ -92,3 +92,19 @@ func rowNames(all []series) (rows []string) {
 func isAlwaysPositive(s series, row string) bool {
 	return !slices.ContainsFunc(s.Rounds, func(r *result) bool { return r != nil && !(r.get(row) > 0) })
 }
+
+// mergeSeries adds the values in more to the same system and round in all. No round may have failed.
+func mergeSeries(all, more []series) []series {
+	for _, s := range more {
+		i := slices.IndexFunc(all, func(known series) bool { return known.Name == s.Name })
+		if i < 0 {
+			all = append(all, s)
+			continue
+		}
+
+		for round, r := range s.Rounds {
+			*all[i].Rounds[round] = append(*all[i].Rounds[round], *r...)
+		}
+	}
+	return all
+}

@@ -18,3 +18,21 @@ func TestMarkdownRatios(t *testing.T) {
 		}
 	}
 }
+
+// A system that a row skips has no value in that row.
+func TestMergeSeries(t *testing.T) {
+	one := func(system, row string, value float64) series {
+		return series{Name: system, Rounds: []*result{{{row, value}}}}
+	}
+
+	all := mergeSeries(nil, []series{one("build", "a", 1)})
+	all = mergeSeries(all, []series{one("build", "b", 2), one("kafka", "b", 3)})
+	if len(all) != 2 {
+		t.Fatalf("mergeSeries returned %d series, want 2", len(all))
+	}
+
+	build, kafka := *all[0].Rounds[0], *all[1].Rounds[0]
+	if build.get("a") != 1 || build.get("b") != 2 || len(kafka) != 1 || kafka.get("b") != 3 {
+		t.Errorf("mergeSeries = %v and %v, want a=1 b=2 and b=3", build, kafka)
+	}
+}

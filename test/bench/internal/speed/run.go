@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"os/exec"
+	"regexp"
 	"slices"
 	"time"
 
@@ -20,7 +21,9 @@ const (
 // options holds the command-line flags.
 type options struct {
 	binDir     string
-	baseline   string
+	build      string
+	baselines  []string
+	rows       *regexp.Regexp
 	cases      []string
 	useKafka   bool
 	rounds     int
@@ -34,6 +37,7 @@ type series = harness.Series[result]
 
 var cases = map[string]func(context.Context, *options) ([]series, error){
 	"reads":     compareCachedReads,
+	"consumers": compareConsumers,
 	"replay":    compareReplays,
 	"latency":   compareLatencies,
 	"sustained": compareSustainedWrites,
@@ -66,12 +70,16 @@ func Run(ctx context.Context, args []string) (failures error) {
 
 func parseFlags(args []string) (*options, error) {
 	var o options
-	names := []string{"reads", "replay", "latency", "sustained", "stages"}
+	names := []string{"reads", "consumers", "replay", "latency", "sustained", "stages"}
 
 	f := harness.NewFlags("speed", &o.binDir)
 	f.List(&o.cases, "cases", names, "cases to run; replay, latency and sustained need root", names...)
-	f.StringVar(&o.baseline, "baseline", "", "also measure the multiraftd binary `PATH`, which must not be newer")
-	f.BoolVar(&o.useKafka, "kafka", true, "also measure Apache Kafka in the cases reads, latency and sustained")
+	f.StringVar(&o.build, "build", "", "measure the multiraftd binary `PATH` instead of the one in -bin")
+	f.Repeated(&o.baselines, "baseline",
+		"also measure the multiraftd binary `PATH`, which must not be newer; may be repeated, oldest first")
+	rows := f.String("rows", "", "run only the rows of the case consumers whose names match `REGEXP`")
+	f.BoolVar(&o.useKafka, "kafka", true,
+		"also measure Apache Kafka in the cases reads, consumers, latency and sustained")
 	f.Rounds(&o.rounds, 5, "how often each system is measured in each case")
 	f.Float64Var(&o.scale, "scale", 1, "multiplies the sizes and durations")
 	f.IntVar(&o.partitions, "partitions", 0,
@@ -88,28 +96,37 @@ func parseFlags(args []string) (*options, error) {
 	if o.partitions != 0 && o.partitions < partitionsMin {
 		return nil, fmt.Errorf("-partitions must be at least %d, so that each Raft entry has one batch", partitionsMin)
 	}
-	if o.baseline != "" {
-		if _, err := exec.LookPath(o.baseline); err != nil {
+	for _, baseline := range o.baselines {
+		if _, err := exec.LookPath(baseline); err != nil {
 			return nil, fmt.Errorf("-baseline: %w", err)
 		}
+	}
+
+	var err error
+	if o.rows, err = regexp.Compile(*rows); err != nil {
+		return nil, fmt.Errorf("-rows: %w", err)
 	}
 	return &o, nil
 }
 
-// systems returns the configurations of this build, the baseline and Kafka, as far as the flags select
+// systems returns the configurations of this build, the baselines and Kafka, as far as the flags select
 // them. Each is a copy of config.
 func (o *options) systems(config harness.Config) []harness.Config {
 	config.BinDir = o.binDir
 	// A saturated machine must not cause elections, because the client does not retry.
-	config.Flags = slices.Concat(config.Flags, []string{"--election-timeout", "5s"})
+	config.Flags = slices.Concat([]string{"--election-timeout", "5s"}, config.Flags)
 
-	build, baseline, kafka := config, config, config
-	build.Name = harness.Multiraftd
-	baseline.Name, baseline.Binary = baselineName, o.baseline
+	build, kafka := config, config
+	build.Name, build.Binary = harness.Multiraftd, o.build
 	kafka.Name, kafka.UseApacheKafka = harness.Kafka, true
 
 	systems := []harness.Config{build}
-	if o.baseline != "" {
+	for i, binary := range o.baselines {
+		baseline := config
+		baseline.Name, baseline.Binary = baselineName, binary
+		if i > 0 {
+			baseline.Name = fmt.Sprint(baselineName, " ", i+1)
+		}
 		systems = append(systems, baseline)
 	}
 	if o.useKafka {
