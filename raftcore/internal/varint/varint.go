@@ -4,11 +4,16 @@ import "encoding/binary"
 
 // Uvarint is like binary.Uvarint, but returns 0, 0 for any invalid input.
 func Uvarint(data []byte) (v uint64, n int) {
-	v, n = binary.Uvarint(data)
-	if n < 0 || n > 1 && data[n-1] == 0 {
-		return 0, 0
+	for i, b := range data {
+		v |= uint64(b&0x7f) << (7 * uint(i) & 63)
+		if isLast := i == binary.MaxVarintLen64-1; b < 0x80 || isLast {
+			if i > 0 && b == 0 || isLast && b > 1 {
+				break
+			}
+			return v, i + 1
+		}
 	}
-	return v, n
+	return 0, 0
 }
 
 // Varint is the same for binary.Varint.

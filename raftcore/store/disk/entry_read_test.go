@@ -148,8 +148,23 @@ func TestBitFlipAmongNeighbors(t *testing.T) {
 				t.Fatalf("the store reported %v, want only the key %x in %s", reported, key, file)
 			}
 
+			readConsecutive := func() store.ConsecutiveEntries {
+				v, err := store.BackgroundView(kv, diskbudget.Consumer)
+				must(t, err)
+				c, err := store.NewEntryReader(v, g, 1, nil).ReadConsecutive(indexes[0], 1000, 1<<20, nil)
+				must(t, errors.Join(err, v.Close()))
+				return c
+			}
+			if c := readConsecutive(); len(c.Entries) != slices.Index(indexes, flipped) ||
+				!errors.Is(c.NextErr, store.ErrDamaged) {
+				t.Fatalf("ReadConsecutive() = %d entries, %v, want those before %d", len(c.Entries), c.NextErr, flipped)
+			}
+
 			if isRestored, err := kv.Restore(key, shape.valueOf(g, flipped)); !isRestored || err != nil {
 				t.Fatalf("Restore() = %v, %v, want true", isRestored, err)
+			}
+			if c := readConsecutive(); len(c.Entries) != len(indexes) || c.NextErr != nil {
+				t.Errorf("after the repair, ReadConsecutive() = %d entries, %v, want all", len(c.Entries), c.NextErr)
 			}
 			if failed, requests := readAll(); len(failed) > 0 || requests != 3 {
 				t.Errorf("after the repair, the entries %v failed in %d requests, want none in 3", failed, requests)

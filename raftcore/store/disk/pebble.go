@@ -249,7 +249,7 @@ func (k *pebbleKV) View() (store.View, error) {
 		return nil, err
 	}
 	k.counters.ViewsOpened.Add(1)
-	return &pebbleView{k.db.NewSnapshot()}, nil
+	return &pebbleView{snapshot: k.db.NewSnapshot()}, nil
 }
 
 // Commit implements KV by applying b as one Pebble batch. If sync is set, all earlier commits

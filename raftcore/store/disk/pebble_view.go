@@ -9,11 +9,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 )
 
-type pebbleView struct{ snapshot *pebble.Snapshot }
+type pebbleView struct {
+	snapshot        *pebble.Snapshot
+	reusesIterators bool
+	idleIterators   []*pebble.Iterator
+}
 
 var (
 	_ store.FirstOrLastKeyFinder = (*pebbleView)(nil)
 	_ engine.SmallValueScanner   = (*pebbleView)(nil)
+	_ engine.IteratorReuser      = (*pebbleView)(nil)
 )
 
 func (v *pebbleView) Get(key []byte) ([]byte, error) {
@@ -33,7 +38,26 @@ func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
 	if len(lo) == 0 {
 		lo = nil // with the race detector, Pebble panics on a bound that is empty but not nil
 	}
+
+	if last := len(v.idleIterators) - 1; last >= 0 {
+		it := v.idleIterators[last]
+		v.idleIterators = v.idleIterators[:last]
+		it.SetBounds(lo, hi)
+		return it, nil
+	}
 	return v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+}
+
+// ReuseIterators implements IteratorReuser.
+func (v *pebbleView) ReuseIterators() { v.reusesIterators = true }
+
+// release ends the use of an iterator, and returns its error.
+func (v *pebbleView) release(it *pebble.Iterator) error {
+	if !v.reusesIterators || it.Error() != nil {
+		return markIfCorrupt(it.Close())
+	}
+	v.idleIterators = append(v.idleIterators, it)
+	return nil
 }
 
 func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
@@ -57,7 +81,7 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 		}
 	}
 
-	return markIfCorrupt(it.Close())
+	return v.release(it)
 }
 
 // FirstOrLastKey implements FirstOrLastKeyFinder.
@@ -71,7 +95,7 @@ func (v *pebbleView) FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 	if reverse && it.Last() || !reverse && it.First() {
 		key = append(key, it.Key()...)
 	}
-	return key, markIfCorrupt(it.Close())
+	return key, v.release(it)
 }
 
 // ScanSmallValues implements SmallValueScanner.
@@ -94,7 +118,13 @@ func (v *pebbleView) ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, va
 		}
 	}
 
-	return markIfCorrupt(it.Close())
+	return v.release(it)
 }
 
-func (v *pebbleView) Close() error { return v.snapshot.Close() }
+func (v *pebbleView) Close() (err error) {
+	for _, it := range v.idleIterators {
+		err = errors.Join(err, markIfCorrupt(it.Close()))
+	}
+	v.idleIterators = nil
+	return errors.Join(err, v.snapshot.Close())
+}

@@ -52,11 +52,12 @@ func (e locatedEntry) isInline() bool { return e.span == journal.ValueSpan{} }
 func (v *journaledView) NewEntryLoader(prefix []byte, memory store.Allocator) store.EntryLoader {
 	l := &entryLoader{view: v, prefix: prefix, memory: memory}
 	l.unloadedSpans = l.yieldUnloaded
-	return l.load
+	return l
 }
 
-// load returns each loaded value only once, because the caller may modify it.
-func (l *entryLoader) load(i raftcore.Index, upcoming []raftcore.Index) ([]byte, error) {
+// Load implements store.EntryLoader. It returns each loaded value only once, because the caller may
+// modify it.
+func (l *entryLoader) Load(i raftcore.Index, upcoming []raftcore.Index) ([]byte, error) {
 	if len(l.located) == 0 || l.located[0].index != i {
 		if err := l.locate(i, upcoming); err != nil {
 			l.located = nil
@@ -64,7 +65,7 @@ func (l *entryLoader) load(i raftcore.Index, upcoming []raftcore.Index) ([]byte,
 		}
 	}
 
-	if l.unloadedCount == len(l.located) {
+	if !l.HasLoadedNext() {
 		l.loadNext()
 	}
 
@@ -75,7 +76,58 @@ func (l *entryLoader) load(i raftcore.Index, upcoming []raftcore.Index) ([]byte,
 		l.inlineValues = l.inlineValues[1:]
 		return value, nil
 	}
-	return l.view.readNeighbor(&l.loaded, l.keyOf(i), e.span, l.unloadedSpans)
+
+	value, err := l.view.verifiedNeighbor(&l.loaded, e.span, l.unloadedSpans)
+	if err != nil {
+		return nil, l.view.kv.reportIfCorrupt(l.keyOf(i), e.span, err)
+	}
+	return value, nil
+}
+
+// HasLoadedNext implements store.EntryLoader.
+func (l *entryLoader) HasLoadedNext() bool { return l.unloadedCount < len(l.located) }
+
+// Locate implements store.EntryLoader.
+func (l *entryLoader) Locate(first raftcore.Index, countMax, bytesMax int) (int, error) {
+	l.forgetLocated()
+	isNext := func(i raftcore.Index, size int) bool {
+		if bytesMax -= size; i == first && bytesMax >= 0 { // assume that all entries are like this one
+			expected := min(countMax, 1+bytesMax/max(1, size))
+			l.located = slices.Grow(l.located, expected+expected/16)
+		}
+		return bytesMax >= 0 && i == first+raftcore.Index(len(l.located))
+	}
+
+	addPlain := func(key, value []byte) bool {
+		i, size := raftcore.Index(runindex.SuffixOf(key)), len(value)
+		if span, isPointer := journal.ParsePointer(value); isPointer {
+			size = int(span.Length)
+		}
+
+		ok := isNext(i, size)
+		if ok {
+			l.addLocated(i, value)
+		}
+		return ok
+	}
+	addSealed := func(suffix uint64, span journal.ValueSpan) bool {
+		ok := isNext(raftcore.Index(suffix), int(span.Length))
+		if ok {
+			l.addSpan(raftcore.Index(suffix), span)
+		}
+		return ok
+	}
+
+	end := layout.AppendEntryKey(nil, l.prefix, first+raftcore.Index(countMax))
+	if err := l.view.index.runs.ScanSpans(l.keyOf(first), end, addPlain, addSealed); err != nil {
+		l.forgetLocated()
+		return 0, err
+	}
+	return len(l.located), nil
+}
+
+func (l *entryLoader) forgetLocated() {
+	l.located, l.inlineValues, l.unloadedCount, l.unloadedBytes = l.located[:0], nil, 0, 0
 }
 
 // keyOf returns a key that is valid until the next call.
@@ -86,8 +138,8 @@ func (l *entryLoader) keyOf(i raftcore.Index) []byte {
 // locate looks up the entry first and a prefix of upcoming. A missing entry ends that prefix, and is
 // reported only when it is read.
 func (l *entryLoader) locate(first raftcore.Index, upcoming []raftcore.Index) (err error) {
-	l.located = slices.Grow(l.located[:0], 1+len(upcoming))
-	l.inlineValues, l.unloadedCount, l.unloadedBytes = nil, 0, 0
+	l.forgetLocated()
+	l.located = slices.Grow(l.located, 1+len(upcoming))
 
 	if 1+len(upcoming) >= scannedEntriesMin {
 		err = l.locateByScan(first, upcoming)
@@ -140,7 +192,10 @@ func (l *entryLoader) addLocated(i raftcore.Index, indexValue []byte) {
 	if !isPointer {
 		l.inlineValues = append(l.inlineValues, bytes.Clone(indexValue))
 	}
+	l.addSpan(i, span)
+}
 
+func (l *entryLoader) addSpan(i raftcore.Index, span journal.ValueSpan) {
 	l.located = append(l.located, locatedEntry{i, span})
 	l.unloadedCount++
 	l.unloadedBytes += int(span.Length)

@@ -109,7 +109,7 @@ func TestEntryLoaderCombinesRequests(t *testing.T) {
 		index := &searchCountingView{View: v.index.plain}
 		v.index.plain, v.index.runs.Plain = index, index
 
-		load := newLoader(v)
+		load := newLoader(v).Load
 		for n, i := range indexes {
 			if got, err := load(i, indexes[n+1:]); err != nil || !bytes.Equal(got, loadedValue(i, 1000)) {
 				t.Fatalf("%s: load(%d) = %.8x, %v, want the written value", c.name, i, got, err)
@@ -131,7 +131,7 @@ func TestEntryLoaderBlamesOnlyUnreadableEntry(t *testing.T) {
 	span, _ := journal.ParsePointer(pointer)
 	fs.badByte = span.Position.Offset() + 500
 
-	load := newLoader(v)
+	load := newLoader(v).Load
 	for n, i := range indexes {
 		got, err := load(i, indexes[n+1:])
 		corruption, isCorrupt := errors.AsType[*store.CorruptionError](err)
@@ -172,7 +172,7 @@ func TestEntryLoaderEqualsGet(t *testing.T) {
 			indexes = append(indexes, slices.Max(indexes)+d)
 		}
 
-		load := newLoader(v)
+		load := newLoader(v).Load
 		for n := 0; n < len(indexes); n += rapid.SampledFrom([]int{1, 1, 1, 1, 0, 2}).Draw(t, "step") {
 			got, err := load(indexes[n], indexes[n+1:])
 			want, wantErr := v.Get(layout.EntryKey(loadedGroup, 1, indexes[n]))
@@ -181,5 +181,28 @@ func TestEntryLoaderEqualsGet(t *testing.T) {
 			}
 			clear(got[:cap(got)])
 		}
+
+		checkLocate(t, v, indexes[0], rapid.IntRange(1, 100).Draw(t, "count"), rapid.IntRange(0, 50_000).Draw(t, "bytes"))
 	})
+}
+
+func checkLocate(t *rapid.T, v *journaledView, first raftcore.Index, countMax, bytesMax int) {
+	var want [][]byte
+	for bytesLeft := bytesMax; len(want) < countMax; {
+		value, err := v.Get(layout.EntryKey(loadedGroup, 1, first+raftcore.Index(len(want))))
+		if bytesLeft -= len(value); errors.Is(err, store.ErrNotFound) || bytesLeft < 0 {
+			break
+		}
+		want = append(want, value)
+	}
+
+	loader := newLoader(v)
+	if count, err := loader.Locate(first, countMax, bytesMax); count != len(want) || err != nil {
+		t.Fatalf("Locate(%d, %d, %d) = %d, %v, want %d", first, countMax, bytesMax, count, err, len(want))
+	}
+	for n, value := range want {
+		if got, err := loader.Load(first+raftcore.Index(n), nil); err != nil || !bytes.Equal(got, value) {
+			t.Fatalf("Load() of located entry %d = %.8x, %v, want %.8x", n, got, err, value)
+		}
+	}
 }

@@ -72,4 +72,15 @@ func (v *journaledView) SetDiskPriority(p diskbudget.Priority) {
 		v.budgeted.Close()
 	}
 	v.budgeted = v.kv.journal.NewBudgetedReader(v.kv.budget, p)
+
+	// A consumer's view is open only briefly.
+	if index, ok := v.index.plain.(IteratorReuser); ok && p == diskbudget.Consumer {
+		index.ReuseIterators()
+	}
+}
+
+// IteratorReuser is a View of the index whose scans cost less if it keeps their iterators until it is
+// closed. It then keeps memory and files that the index has replaced, and is not safe for concurrent use.
+type IteratorReuser interface {
+	ReuseIterators()
 }

@@ -43,19 +43,25 @@ func (v *journaledView) loadNeighbors(
 // readNeighbor returns the verified value of key, which n must contain. It reports a corrupt value.
 func (v *journaledView) readNeighbor(
 	n *neighbors, key []byte, s journal.ValueSpan, upcoming iter.Seq[journal.ValueSpan],
-) (value []byte, err error) {
-	value = n.buffer[s.Position-n.start:][:s.Length:s.Length]
-	if !n.isLoaded {
-		err = v.readUnverified(value, s, 0, upcoming)
-	}
-	if err == nil {
-		err = s.Verify(value)
-	}
-
+) ([]byte, error) {
+	value, err := v.verifiedNeighbor(n, s, upcoming)
 	if err != nil {
 		return nil, v.kv.reportIfCorrupt(key, s, err)
 	}
 	return value, nil
+}
+
+// verifiedNeighbor is like readNeighbor, but leaves the report to the caller.
+func (v *journaledView) verifiedNeighbor(
+	n *neighbors, s journal.ValueSpan, upcoming iter.Seq[journal.ValueSpan],
+) ([]byte, error) {
+	value := n.buffer[s.Position-n.start:][:s.Length:s.Length]
+	if !n.isLoaded {
+		if err := v.readUnverified(value, s, 0, upcoming); err != nil {
+			return nil, err
+		}
+	}
+	return value, s.Verify(value)
 }
 
 func (v *journaledView) readUnverified(

@@ -44,9 +44,11 @@ func decodeDeletion(value []byte) (Range, error) {
 	return Range{rest[:loBytes[0]:loBytes[0]], rest[loBytes[0]:]}, nil
 }
 
+func (x *Index) ownerOf(series string) []byte { return x.Layout.OwnerOf(WholeSeries(series).Range()) }
+
 // PendingDeletions returns a superset of the pending deletions that cover a series.
 func (x *Index) PendingDeletions(v View, series string) (deleted []Range, err error) {
-	for _, owner := range [][]byte{nil, x.Layout.OwnerOf(WholeSeries(series).Range())} {
+	for _, owner := range [][]byte{nil, x.ownerOf(series)} {
 		prefix := x.deletionPrefix(owner)
 		var fault error
 		err := v.Scan(prefix, append(slices.Clip(prefix), 0xff), false, func(_, value []byte) bool {

@@ -17,7 +17,8 @@ type Reader struct {
 	Index *Index
 	Plain View
 
-	deletedSeries string // the series to which deleted belongs
+	// deleted holds the pending deletions for deletedSeries, and for the other series of its owner.
+	deletedSeries string
 	deleted       []Range
 }
 
@@ -55,13 +56,17 @@ func (r *Reader) Walk(whole Range, reverse bool, visit Visitor) error {
 }
 
 func (r *Reader) deletionsOf(series string) (_ []Range, err error) {
-	if r.deletedSeries != series {
+	if r.deletedSeries == series {
+		return r.deleted, nil
+	}
+
+	if r.deletedSeries == "" || !bytes.Equal(r.Index.ownerOf(r.deletedSeries), r.Index.ownerOf(series)) {
 		r.deletedSeries = ""
 		if r.deleted, err = r.Index.PendingDeletions(r.Plain, series); err != nil {
 			return nil, err
 		}
-		r.deletedSeries = series
 	}
+	r.deletedSeries = series
 	return r.deleted, nil
 }
 
@@ -163,6 +168,18 @@ func appendIndexValue(dst []byte, run Run, d *sealed.Directory, item sealed.Item
 
 // Scan implements View.
 func (r *Reader) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	return r.scan(lo, hi, reverse, f, nil)
+}
+
+// SpanVisitor receives the suffix and the place of a sealed value, and reports whether to continue.
+type SpanVisitor func(suffix uint64, span journal.ValueSpan) bool
+
+// ScanSpans is like a forward Scan, but passes most sealed values to visitSpan, which costs less.
+func (r *Reader) ScanSpans(lo, hi []byte, f func(key, value []byte) bool, visitSpan SpanVisitor) error {
+	return r.scan(lo, hi, false, f, visitSpan)
+}
+
+func (r *Reader) scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool, visitSpan SpanVisitor) error {
 	if !r.Index.mayHaveRuns(Range{lo, hi}) {
 		return r.Plain.Scan(lo, hi, reverse, f)
 	}
@@ -176,12 +193,14 @@ func (r *Reader) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) boo
 			})
 			return more, err
 		},
-		Sealed: func(run Run) (bool, error) { return r.scanRun(run, reverse, f) },
+		Sealed: func(run Run) (bool, error) { return r.scanRun(run, reverse, f, visitSpan) },
 	})
 }
 
-// scanRun merges the values of a run with the plain keys in its range.
-func (r *Reader) scanRun(run Run, reverse bool, f func(key, value []byte) bool) (more bool, err error) {
+// scanRun merges the values of a run with the plain keys in its range. visitSpan may be nil.
+func (r *Reader) scanRun(
+	run Run, reverse bool, f func(key, value []byte) bool, visitSpan SpanVisitor,
+) (more bool, err error) {
 	d, err := r.Index.directoryOf(run)
 	if err != nil {
 		return false, err
@@ -218,7 +237,16 @@ func (r *Reader) scanRun(run Run, reverse bool, f func(key, value []byte) bool) 
 		more = yieldBefore(key) && f(key, value)
 		return more
 	})
-	return err == nil && more && yieldBefore(nil), err
+	if err != nil || !more || visitSpan == nil || d.IsInline {
+		return err == nil && more && yieldBefore(nil), err
+	}
+
+	for _, item := range items {
+		if !visitSpan(item.Suffix, run.SpanOf(item)) {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // FirstOrLastKey returns the first key of whole, or the last if reverse is set, or nil. findPlain does
@@ -236,7 +264,7 @@ func (r *Reader) FirstOrLastKey(
 				return r.scanRun(run, reverse, func(key, _ []byte) bool {
 					found = bytes.Clone(key)
 					return false
-				})
+				}, nil)
 			}
 
 			found = run.AppendKey(nil, run.First)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // SuffixBytes is the size of the number with which a key ends.
@@ -32,6 +33,7 @@ func SuffixOf(key []byte) uint64 { return binary.BigEndian.Uint64(key[len(key)-S
 
 // AppendKey appends the key of the series with the given suffix.
 func (s Span) AppendKey(dst []byte, suffix uint64) []byte {
+	dst = slices.Grow(dst, len(s.Series)+SuffixBytes+1) // Range appends a byte
 	return binary.BigEndian.AppendUint64(append(dst, s.Series...), suffix)
 }
 
