@@ -92,7 +92,7 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 // without copying.
 func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Response, errorCount int) error {
 	records, _ := resp.(*fetchResponse)
-	m := outgoing.NewMessage(records.batches())
+	m := outgoing.NewSocketMessage(records.batches())
 	defer m.Release()
 
 	m.CopiedBytes = binary.BigEndian.AppendUint32(append(m.CopiedBytes, 0, 0, 0, 0), uint32(p.correlationID))

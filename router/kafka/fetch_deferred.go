@@ -121,12 +121,12 @@ func (c *conn) shouldAbandonResponse(waited time.Duration) bool {
 }
 
 func (c *conn) sendRecords(records []broker.Records) error {
-	var batches [][]byte
-	for _, r := range records {
+	batches := records[0].Batches
+	for _, r := range records[1:] {
 		batches = append(batches, r.Batches...)
 	}
 
-	m := outgoing.NewMessage(batches)
+	m := outgoing.NewSocketMessage(batches)
 	defer m.Release()
 	for _, b := range batches {
 		m.AppendBytes(b)

@@ -194,17 +194,18 @@ func (f *fetchResponse) deferredBytes() (n int) {
 }
 
 // batches returns the record batches of all partitions. The receiver may be nil.
-func (f *fetchResponse) batches() (all [][]byte) {
+func (f *fetchResponse) batches() [][]byte {
 	if f == nil {
 		return nil
 	}
 
+	var all [][][]byte
 	for _, r := range f.records {
 		if r != nil {
-			all = append(all, r.Batches...)
+			all = append(all, r.Batches)
 		}
 	}
-	return all
+	return slices.Concat(all...)
 }
 
 // releaseRecordBuffers returns the read buffers to their pool. The response remains valid, without

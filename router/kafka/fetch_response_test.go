@@ -29,7 +29,7 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 			for range 100 {
 				f := randomFetchResponse(rnd)
 				f.SetVersion(version)
-				m := outgoing.NewMessage(f.batches())
+				m := outgoing.NewSocketMessage(f.batches())
 				f.encodeInto(m)
 
 				got := bytes.Join(m.NetBuffers(), nil)

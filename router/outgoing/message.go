@@ -7,9 +7,10 @@ import (
 )
 
 const (
-	// copiedPartBytesMax is the largest slice that AppendBytes copies into a message. Up to this
-	// size, a copy costs no more than passing one more buffer to the socket.
-	copiedPartBytesMax = 4 << 10
+	// These are the largest slices that AppendBytes copies into a message. Up to this size, a copy costs
+	// no more than passing one more buffer to gRPC or to a socket.
+	copiedPartBytesMax       = 4 << 10
+	copiedSocketPartBytesMax = 512
 	// messageBufferBytesMin is the minimum size of a message's buffer. gRPC does not
 	// reference-count very small buffers, so it would never return such a buffer to the pool.
 	messageBufferBytesMin = 2 << 10
@@ -24,9 +25,10 @@ const (
 type Message struct {
 	// CopiedBytes holds all bytes of the message except the large, referenced slices. The encoder
 	// appends to CopiedBytes directly.
-	CopiedBytes       []byte
-	uncopiedSlices    []uncopiedSlice
-	copiedBytesBuffer *[]byte // the pooled buffer that backs CopiedBytes
+	CopiedBytes        []byte
+	uncopiedSlices     []uncopiedSlice
+	copiedBytesBuffer  *[]byte // the pooled buffer that backs CopiedBytes
+	copiedPartBytesMax int
 }
 
 // uncopiedSlice is a large slice that a Message refers to instead of copying it. Its place in the
@@ -39,23 +41,30 @@ type uncopiedSlice struct {
 // NewMessage returns an empty message with enough capacity for the given parts, which are the byte
 // slices that the caller will pass to AppendBytes. The capacity covers one header per part, and a
 // copy of each small part.
-func NewMessage(parts [][]byte) *Message {
-	copiedBytes := messageBufferBytesMin
+func NewMessage(parts [][]byte) *Message { return newMessage(parts, copiedPartBytesMax) }
+
+// NewSocketMessage is like NewMessage, for a message that is sent with NetBuffers.
+func NewSocketMessage(parts [][]byte) *Message { return newMessage(parts, copiedSocketPartBytesMax) }
+
+func newMessage(parts [][]byte, copiedPartBytesMax int) *Message {
+	copiedBytes, uncopiedCount := messageBufferBytesMin, 0
 	for _, p := range parts {
 		copiedBytes += partHeaderBytes
 		if len(p) <= copiedPartBytesMax {
 			copiedBytes += len(p)
+		} else {
+			uncopiedCount++
 		}
 	}
 
 	b := bufferPool.Get(copiedBytes)
-	return &Message{CopiedBytes: (*b)[:0], copiedBytesBuffer: b}
+	return &Message{(*b)[:0], make([]uncopiedSlice, 0, uncopiedCount), b, copiedPartBytesMax}
 }
 
 // AppendBytes appends b to the message. A small b is copied, and a large b is only referenced. The
 // message never modifies b.
 func (m *Message) AppendBytes(b []byte) {
-	if len(b) > copiedPartBytesMax {
+	if len(b) > m.copiedPartBytesMax {
 		m.uncopiedSlices = append(m.uncopiedSlices, uncopiedSlice{len(m.CopiedBytes), b})
 		return
 	}
@@ -95,7 +104,10 @@ func (m *Message) forEachSegment(f func(part []byte, from, to int)) {
 
 // NetBuffers returns the message for writev. Call Release after it has been written.
 func (m *Message) NetBuffers() net.Buffers {
-	all := make(net.Buffers, 0, 2*len(m.uncopiedSlices)+1)
+	count := 0
+	m.forEachSegment(func([]byte, int, int) { count++ })
+
+	all := make(net.Buffers, 0, count)
 	m.forEachSegment(func(part []byte, from, to int) {
 		if part == nil {
 			part = m.CopiedBytes[from:to]

@@ -10,16 +10,17 @@ const (
 	flushBytes = 256 << 10
 	// overheadBytes covers the headers and authentication tags of the records in flushBytes.
 	overheadBytes = 8 << 10
-	bufferBytes   = recordBytes + flushBytes + overheadBytes
+	bufferBytes   = flushBytes + overheadBytes
 )
 
-// buffer is the memory of one call of WriteBuffers.
-type buffer struct {
-	plaintext [recordBytes]byte
-	encrypted [flushBytes + overheadBytes]byte
-}
+// buffer holds the encrypted records of one call of WriteBuffers.
+type buffer [bufferBytes]byte
 
-var bufferPool = sync.Pool{New: func() any { return new(buffer) }}
+var (
+	bufferPool = sync.Pool{New: func() any { return new(buffer) }}
+	// recordPool holds the plaintext of one record, which is as much as crypto/tls needs for a write.
+	recordPool = sync.Pool{New: func() any { return new([recordBytes]byte) }}
+)
 
 // Budget limits the memory that a set of connections uses to collect records. A write keeps its
 // buffer for as long as the client does not read. A write that gets no buffer does not wait for one:

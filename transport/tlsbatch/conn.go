@@ -16,21 +16,26 @@ func Server(raw net.Conn, config *tls.Config, budget *Budget) *tls.Conn {
 // WriteBuffers writes the concatenation of parts, and never modifies their bytes. If it succeeds,
 // all of them have reached the socket. It must not overlap with another write to the connection.
 func WriteBuffers(to *tls.Conn, parts net.Buffers) error {
-	c, canCollect := to.NetConn().(*collector)
-	isOneRecord := len(parts) == 1 && len(parts[0]) <= recordBytes
+	if len(parts) == 1 && len(parts[0]) <= recordBytes {
+		_, err := to.Write(parts[0])
+		return err
+	}
 
+	pending := recordPool.Get().(*[recordBytes]byte)
+	defer recordPool.Put(pending)
+
+	c, canCollect := to.NetConn().(*collector)
 	var buf *buffer
-	if canCollect && !isOneRecord {
+	if canCollect {
 		buf = c.budget.take()
 	}
 	if buf == nil {
-		_, err := parts.WriteTo(to)
-		return err
+		return writeFullRecords(to, parts, pending[:0])
 	}
 	defer c.budget.give(buf)
 
-	c.startCollecting(buf.encrypted[:0])
-	err := writeFullRecords(to, parts, buf.plaintext[:0])
+	c.startCollecting(buf[:0])
+	err := writeFullRecords(to, parts, pending[:0])
 	return cmp.Or(err, c.stopCollecting())
 }
 
