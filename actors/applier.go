@@ -6,7 +6,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -22,6 +21,7 @@ type applier struct {
 
 	appliedEntrySizes appliedEntrySizes
 	truncationDelay   truncationDelay
+	recent            recentPublisher
 
 	isSearchingDeadEntries bool
 }
@@ -42,6 +42,10 @@ func (a *applier) apply(m *raftpb.Message) {
 	began := a.cfg.Counters.nowNanos()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
+		a.recent.keep(raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}, e.GetData())
+	}
+	if hasNewRecords := a.recent.publish(); done.watches != nil {
+		done.watches.endApply(hasNewRecords)
 	}
 
 	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
@@ -56,7 +60,6 @@ func (a *applier) apply(m *raftpb.Message) {
 	done.logStart = b.LogStart
 	done.lastStable = b.LastStable
 	done.appliedIndex = a.appliedState.AppliedIndex
-	done.tail = a.tailForReaders(m.GetEntries())
 	w.CompletionMessage = done
 
 	a.disk.pendingWrites++
@@ -67,17 +70,6 @@ func (a *applier) apply(m *raftpb.Message) {
 		a.cfg.OnApplied(a.stateMachine)
 	}
 	a.linearizableReads.completeAppliedReads()
-}
-
-// tailForReaders returns the records of the last of the applied entries, or nil if the partition
-// has had no readers recently.
-func (a *applier) tailForReaders(applied []*raftpb.Entry) *partition.Tail {
-	if a.compacted == nil || !a.cfg.Status.watches.hadReaders.Load() {
-		return nil
-	}
-
-	at := raftcore.Position{Index: a.appliedState.AppliedIndex, Term: a.appliedState.AppliedTerm}
-	return a.compacted.Tail(at, applied[len(applied)-1].GetData())
 }
 
 // putAppliedState adds two things to the batch b: the applied state, and deletes for the Raft

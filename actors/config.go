@@ -171,10 +171,13 @@ type ReplicaConfig struct {
 	// PayloadBytesMax limits a payload that is alone in its entry. The default is EntryBytesMax.
 	PayloadBytesMax int
 	CacheBytes      int // size of the cache of recent entries; default 16 MiB
-	// Recent limits the combined size of all replicas' caches of recent entries. If it is nil,
+	// CacheBudget limits the combined size of all replicas' caches of recent entries. If it is nil,
 	// there is no combined limit.
-	Recent     *store.Recent
-	ChunkBytes int // size of outgoing snapshot chunks; default 256 KiB
+	CacheBudget *store.CacheBudget
+	// RecentBudget limits the applied entries that all replicas keep for consumers. If it is nil, they
+	// keep none.
+	RecentBudget *partition.RecentBudget
+	ChunkBytes   int // size of outgoing snapshot chunks; default 256 KiB
 	// GoesQuiet enables quiescence: an idle Raft group stops its heartbeats and election timers.
 	GoesQuiet bool
 	// TurnMessagesMax limits the number of mailbox messages handled in one iteration of the

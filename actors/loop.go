@@ -81,15 +81,15 @@ func (r *Replica) processPendingTicks() {
 	r.traces.advanceTicks(n)
 	if n > 0 {
 		r.quiescence.allowQuiescing()
-		r.releaseTail()
+		r.applier.recent.advanceTicks(n)
+		r.noticeAbsentReaders()
 		r.log.EvictCacheUpTo(r.catchUp.highestIndexToEvict())
 	}
 }
 
-// releaseTail frees the records that were kept for readers. A leader also notices here that its
-// readers have left. On a follower, commitRequester does that.
-func (r *Replica) releaseTail() {
-	r.cfg.Status.watches.dropTail()
+// noticeAbsentReaders lets a leader notice that its readers have left. On a follower, commitRequester
+// does that.
+func (r *Replica) noticeAbsentReaders() {
 	if r.leaderTerm != 0 && len(r.readWaiters.waitingReads) == 0 {
 		r.cfg.Status.watches.takeHadReaders()
 	}

@@ -135,7 +135,6 @@ type WriteCompleted struct {
 	lastStable   raftcore.Offset // the last stable offset after a state machine write
 	appliedIndex raftcore.Index  // the applied index after a state machine write
 	watches      *watchList      // the watches to notify of a state machine write
-	tail         *partition.Tail // the last records of a state machine write, or nil
 
 	submittedAtNanos int64 // monotonic time at which the write was sent to the LogWriter
 	completedAtNanos int64

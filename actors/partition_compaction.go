@@ -16,7 +16,8 @@ import (
 type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
-	Tail(lastApplied raftcore.Position, entryData []byte) *partition.Tail
+	KeepEntry(r *partition.Recent, at raftcore.Position, data []byte)
+	Publish(r *partition.Recent) bool
 	HasTombstonesToExpire() bool
 	// TakeEntriesToRetain returns the Raft entries that hold records. Log truncation must
 	// not delete those entries. The result also lists the entries that the state machine has

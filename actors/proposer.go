@@ -76,7 +76,7 @@ func (a *proposer) proposeQueuedNow() {
 		if p.proposeSpan != nil {
 			a.traces.addPendingProposal(a.nextProposalSeq, p.proposeSpan)
 		}
-		a.waiters.push(a.nextProposalSeq, proposalWaiter{p.Reply, proposed})
+		a.waiters.push(a.nextProposalSeq, proposalWaiter{p.Reply, proposed, p.Command.OffsetCount()})
 		a.nextProposalSeq++
 	}
 

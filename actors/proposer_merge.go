@@ -36,6 +36,9 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
 	*buf = rest
 
+	_, nextOffset := a.stateMachine.Bounds()
+	nextOffset += a.waiters.offsetCount
+
 	var entries [][]byte
 	first := 0
 	size := 0
@@ -43,6 +46,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		encoded := e.AppendHeader(rest, end-first)
 		for _, p := range proposals[first:end] {
 			encoded = p.appendToEntry(encoded)
+			nextOffset = p.Command.Stamp(encoded, nextOffset, a.leaderTerm)
 		}
 
 		entries = append(entries, encoded)

@@ -19,9 +19,10 @@ func TestProposalEnvelopesCountInEntrySize(t *testing.T) {
 	r.electAsLeader()
 
 	var want [][]byte
-	for _, command := range []partition.Command{small, small, largest} {
+	for i, command := range []partition.Command{small, small, largest} {
 		r.queueForReplica(&Propose{Command: command, Reply: ignoredProposalResult{}})
 		want = append(want, command.AppendTo(nil))
+		command.Stamp(want[i], raftcore.Offset(i), r.status().Term)
 	}
 
 	var got [][]byte

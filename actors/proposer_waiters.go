@@ -1,5 +1,7 @@
 package actors
 
+import "github.com/multiraftd/multiraftd/raftcore"
+
 // proposalWaiterQueue holds the reply callbacks of proposals that are in the Raft log but not yet
 // applied. They are ordered by the proposals' sequence numbers. The numbers have no gaps, because
 // one leader assigns them within one term.
@@ -7,6 +9,8 @@ type proposalWaiterQueue struct {
 	firstSeq  uint64 // sequence number of waiters[headIndex]
 	waiters   []proposalWaiter
 	headIndex int
+	// offsetCount is how many offsets the waiting proposals are expected to take.
+	offsetCount raftcore.Offset
 }
 
 // proposalWaiter holds the reply callback of a proposal that is not applied yet, and the monotonic
@@ -14,6 +18,7 @@ type proposalWaiterQueue struct {
 type proposalWaiter struct {
 	ProposeReply
 	proposedAtNanos int64
+	offsetCount     raftcore.Offset
 }
 
 func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
@@ -23,6 +28,7 @@ func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 		q.firstSeq = seq
 	}
 	q.waiters = append(q.waiters, r)
+	q.offsetCount += r.offsetCount
 }
 
 // popAndFailSkippedWaiters removes and returns the waiter for the proposal with the sequence number
@@ -46,6 +52,7 @@ func (q *proposalWaiterQueue) popAndFailSkippedWaiters(seq uint64) (w proposalWa
 func (q *proposalWaiterQueue) pop() proposalWaiter {
 	r := q.waiters[q.headIndex]
 	q.waiters[q.headIndex] = proposalWaiter{}
+	q.offsetCount -= r.offsetCount
 	q.headIndex++
 	q.firstSeq++
 

@@ -127,7 +127,7 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 	q.quiesced = true
 	q.cfg.Ticks.setNotifyThreshold(notifyAfterTicks)
 	q.log.DropCache()
-	q.cfg.Status.watches.dropTail()
+	q.dropRecentEntries()
 	q.cfg.Counters.Quiescings.Add(1)
 }
 

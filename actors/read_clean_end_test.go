@@ -17,7 +17,9 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 	return s
 }
 
-func (fullyCompactedMachine) Tail(raftcore.Position, []byte) *partition.Tail { return nil }
+func (fullyCompactedMachine) KeepEntry(*partition.Recent, raftcore.Position, []byte) {}
+
+func (fullyCompactedMachine) Publish(*partition.Recent) bool { return false }
 
 func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
 

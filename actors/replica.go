@@ -127,9 +127,9 @@ func (r *Replica) waitReadable(w WaitReadableRequest) {
 	if w.Offset == AllAppliedRecords {
 		_, high := r.stateMachine.Bounds()
 		w.Offset = high - 1
+	} else {
+		r.cfg.Status.watches.hadReaders.Store(true)
 	}
-
-	r.cfg.Status.watches.hadReaders.Store(true)
 	r.readWaiters.addWaiter(w)
 }
 
@@ -144,7 +144,8 @@ func (r *Replica) start(ctx actor.Context) {
 	r.campaigner.scheduleStartupCampaign()
 
 	r.readWaiters.readableBounds = r.appliedOffsetBounds()
-	r.cfg.Status.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
+	r.resetRecent()
+	r.cfg.Status.watches.resetBounds(r.appliedOffsetBounds())
 	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 
@@ -190,6 +191,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		outgoingSnapshots: &r.outgoingSnapshots,
 		membershipChanger: &r.membershipChanger,
 		traces:            &r.traces,
+		recent:            recentPublisher{sharedState: m},
 	}
 
 	r.applyLoader.sharedState = m
@@ -223,7 +225,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 	}
 
 	r.storage.Log = r.log
-	r.log.SetCacheBudget(r.cfg.Recent)
+	r.log.SetCacheBudget(r.cfg.CacheBudget)
 	if err := r.openStateMachine(); err != nil {
 		return err
 	}
@@ -251,6 +253,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 
 // shutdown fails all pending requests and releases the entry cache.
 func (r *Replica) shutdown() {
+	r.resetRecent()
 	r.cfg.Status.watches.markStopped()
 	for _, p := range r.components() {
 		p.shutdown()

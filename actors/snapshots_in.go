@@ -352,6 +352,7 @@ func (s *snapshotReceiver) onSnapshotInstalled(m *raftpb.Message) {
 	s.incoming.releaseSpace()
 	s.incoming, s.partial = nil, nil
 	s.reloadingSnapshot = true
+	s.resetRecent() // the store is about to overtake it
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot",
 		"group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.KeyGeneration())

@@ -40,13 +40,14 @@ func (r *Replica) reloadFromSnapshot() {
 	}
 
 	r.reloadingSnapshot = false
+	r.resetRecent()
 	r.raftCore.SetMembers(r.appliedState.Members)
 	r.raftCore.SetMembershipTargetID(r.appliedState.LastAssignmentID)
 	r.membersChanged = true
 	clear(r.nonMemberPeers)
 
 	b := r.appliedOffsetBounds()
-	r.cfg.Status.watches.resetBounds(b, r.cfg.Incarnation)
+	r.cfg.Status.watches.resetBounds(b)
 	r.readWaiters.setReadableBounds(b)
 	r.cfg.Logger.Debug("reloaded the state machine from the installed snapshot",
 		appendTraceID(r.traces.snapshotInstallSpan, "group", r.cfg.Group, "applied", r.appliedState.AppliedIndex, "end",

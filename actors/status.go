@@ -9,6 +9,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // Status is the state that a replica publishes. It is immutable once published.
@@ -145,6 +146,7 @@ type PublishedStatus struct {
 	latestStatus atomic.Pointer[Status]
 	term         atomic.Uint64 // see CurrentTerm
 	mailbox      atomic.Pointer[batchingMailbox]
+	recent       partition.Recent
 	watches      watchList
 	shareWatches watchList // only its list of watches is used
 	lastTransfer atomic.Pointer[announcedTransfer]

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // Watcher receives the notifications of a [Watch].
@@ -29,6 +28,9 @@ type Watcher interface {
 // a time.
 type Watch struct {
 	Watcher Watcher
+	// ReadsRecent ends the watch as soon as new records are in PublishedStatus.Recent. The watcher must
+	// then use ConsumerBounds instead of StoredBounds.
+	ReadsRecent bool
 
 	active     bool
 	prev, next *Watch
@@ -42,13 +44,6 @@ type StoredBounds struct {
 	Current bool
 }
 
-// StoreVersion identifies one state of a replica's stored records. It changes with every write, and
-// no two replicas on a node have the same value.
-type StoreVersion struct {
-	incarnation uint64 // unique ID of the replica's actor within this process
-	changeCount uint64
-}
-
 // watchList holds the subscriptions to changes of a replica. It also holds the state that
 // subscribers need and that is not part of Status, such as the offsets that can be read from the
 // store.
@@ -57,12 +52,10 @@ type watchList struct {
 	first          *Watch
 	length         int
 	bounds         StoredBounds
-	version        StoreVersion
 	writesInFlight int // state machine writes that have not completed
-	stopped        bool
-	// tail holds the records of the latest write. It is dropped at the next tick, so that it keeps
-	// only recent entries in memory.
-	tail *partition.Tail
+	// isApplying is set while the replica may have acknowledged records that are not published yet.
+	isApplying bool
+	stopped    bool
 
 	// hadReaders is set by each new watch or waiting read, and is cleared by takeHadReaders.
 	hadReaders atomic.Bool
@@ -129,34 +122,6 @@ func (b *PublishedStatus) StoredBounds() StoredBounds {
 	return bounds
 }
 
-// StoreVersion returns a value that changes whenever the replica's stored records change. ok is
-// false if the value is unknown, because a write is in flight or the replica is not running.
-func (b *PublishedStatus) StoreVersion() (v StoreVersion, ok bool) {
-	l := &b.watches
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.version, l.version.changeCount > 0 && l.writesInFlight == 0 && !l.stopped
-}
-
-// Tail returns the last records in the store, or nil if they are not in memory or a write is in
-// flight.
-func (b *PublishedStatus) Tail() *partition.Tail {
-	l := &b.watches
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	if l.writesInFlight > 0 || l.stopped {
-		return nil
-	}
-	return l.tail
-}
-
-func (l *watchList) dropTail() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.tail = nil
-}
-
 // Stopped reports whether the replica has stopped. Its last Status is then out of date.
 func (b *PublishedStatus) Stopped() bool {
 	b.watches.mu.Lock()
@@ -188,29 +153,43 @@ func (l *watchList) beginWrite() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writesInFlight++
-	l.version.changeCount++
+	l.isApplying = true
 	for w := l.first; w != nil; w = w.next {
 		w.Watcher.ReplicaChanged(false)
 	}
 }
 
-// endWrite records that the oldest state machine write in flight has completed.
-func (l *watchList) endWrite(b StoredBounds, tail *partition.Tail) {
+// endApply records that the replica has published the entries of the latest write.
+func (l *watchList) endApply(hasRecentRecords bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isApplying = false
+
+	for w := l.first; w != nil && hasRecentRecords; {
+		next := w.next
+		if w.ReadsRecent {
+			l.remove(w)
+			w.Watcher.ReplicaChanged(true)
+		}
+		w = next
+	}
+}
+
+// endWrite records that the oldest state machine write in flight has completed. It also ends the watches
+// that were renewed after endApply, because their readers may have needed the store.
+func (l *watchList) endWrite(b StoredBounds) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writesInFlight--
-	l.tail = tail
 	l.bounds = b
 	l.notifyAndRemoveAll()
 }
 
 // resetBounds records the readable offset range of a state machine that was loaded from the store.
-func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
+func (l *watchList) resetBounds(b StoredBounds) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bounds = b
-	l.tail = nil
-	l.version = StoreVersion{incarnation, l.version.changeCount + 1}
 	l.notifyAndRemoveAll()
 }
 
@@ -218,7 +197,6 @@ func (l *watchList) markStopped() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.stopped = true
-	l.tail = nil
 	l.notifyAndRemoveAll()
 }
 

@@ -74,7 +74,7 @@ func (r *Replica) awaitsWriteCompletion(st raftcore.Status) bool {
 func (m *WriteCompleted) markStored(nowNanos int64) {
 	m.completedAtNanos = nowNanos
 	if m.watches != nil {
-		m.watches.endWrite(m.storedBounds(), m.tail)
+		m.watches.endWrite(m.storedBounds())
 	}
 }
 

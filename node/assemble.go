@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -56,8 +57,9 @@ type Parts struct {
 	// Raft entry, and RetentionTicks is the interval between retention checks. Zero selects the
 	// default. See [actors.ReplicaConfig].
 	CacheBytes, EntryBytesMax, RetentionTicks int
-	// Recent is the cache of recent log entries that all replicas share.
-	Recent *store.Recent
+	// CacheBudget and RecentBudget are shared by all replicas. See [actors.ReplicaConfig].
+	CacheBudget  *store.CacheBudget
+	RecentBudget *partition.RecentBudget
 	// CommitBytesMax limits the size of one batch of Raft log entries that is written to KV. See
 	// [actors.LogWriterConfig].
 	CommitBytesMax int
@@ -112,7 +114,8 @@ func (p Parts) routerConfig(self store.Node) dispatch.Config {
 			PayloadBytesMax: cmp.Or(p.EntryBytesMax, recordbatch.LargeBatchBytesMax),
 			Raft:            raftcore.Limits{UncommittedBytesMax: uncommittedBytesMax},
 			CacheBytes:      p.CacheBytes,
-			Recent:          p.Recent,
+			CacheBudget:     p.CacheBudget,
+			RecentBudget:    p.RecentBudget,
 			ChunkBytes:      p.ChunkBytes,
 			RetentionTicks:  p.RetentionTicks,
 			Counters:        p.ActorCounters,
@@ -192,7 +195,8 @@ func (n *Node) actorDependencies() Parts {
 			InKubernetes:        n.cfg.InKubernetes,
 		},
 		CacheBytes:     n.memoryBudget.partitionEntryCacheBytes,
-		Recent:         n.entryCache,
+		CacheBudget:    n.entryCache,
+		RecentBudget:   n.recentRecords,
 		CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable,
 		RetentionTicks: n.cfg.retentionCheckTicks,
 		ActorCounters:  &n.counters.actors,

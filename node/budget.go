@@ -28,8 +28,6 @@ type memoryBudget struct {
 	memtableBytes            int
 	blockCacheBytes          int // size of the key-value store's block cache
 	partitionEntryCacheBytes int // size of each partition's own cache of recent log entries
-	// Size of the cache of recent log entries that all partitions share.
-	sharedEntryCacheBytes int
 	// compactionKeyMapBytes is the size of the map of record keys that log compaction builds. The
 	// map is allocated only while a compaction runs.
 	compactionKeyMapBytes int
@@ -78,7 +76,6 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 		memtableBytes:             size(capacity.Memtable),
 		blockCacheBytes:           size(capacity.BlockCache),
 		partitionEntryCacheBytes:  int(max(bytes/256, 1<<20)), // counts toward the shared cache
-		sharedEntryCacheBytes:     size(capacity.EntryCache),
 		compactionKeyMapBytes:     size(capacity.CompactionKeyMap),
 	}
 }

@@ -286,6 +286,7 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 		"replica_entry_appends", "replica_replication_duration_seconds",
 		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds",
 		"router_forwarded_total")
+	m.runScenario("a reader that follows a producer", m.followProducer, "log_memory_read_bytes_total")
 	m.runScenario("more than a quota", m.exceedQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
 	m.runScenario("rest", func() {}, "replicas_quiet", "replica_quiet_starts_total")
 	m.runScenario("a node that was away", m.catchUpFromSnapshot, "replica_snapshots_installed_total",

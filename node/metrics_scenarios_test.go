@@ -403,6 +403,20 @@ func (m *metricsFixture) stallReader() {
 	must(m.t, r.Close())
 }
 
+func (m *metricsFixture) followProducer() {
+	m.createTopic("followed", 1, client.Retention{})
+	r, err := m.client.NewReader(m.ctx, "followed", client.ReadConfig{Follow: true})
+	must(m.t, err)
+
+	testkit.Eventually(m.t, "the reader gets a record from memory", func() bool {
+		m.appendRecords("followed", 0, 1, 100)
+		_, err = r.Next(m.ctx)
+		must(m.t, err)
+		return m.metricsChangedCondition("log_memory_read_bytes_total")()
+	})
+	must(m.t, r.Close())
+}
+
 // impersonateNode poses as a restarted node 3 and sends messages that a real node never would.
 func (m *metricsFixture) impersonateNode() {
 	g := m.createTopic("victim", 1, client.Retention{})

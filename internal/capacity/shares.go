@@ -44,7 +44,8 @@ var (
 	FilteredRecords  = Share{4, 1, 16 * mib, false} // the records that the console's filters have parsed
 	Memtable         = Share{2, 4, 8 * mib, false}
 	BlockCache       = Share{2, 1, 4 * mib, false}
-	EntryCache       = Share{4, 1, 16 * mib, false}
+	EntryCache       = Share{3, 1, 16 * mib, false}
+	RecentRecords    = Share{1, 1, mib, false} // for consumers that follow a producer
 	CompactionKeyMap = Share{4, 1, 1, false}
 	RemoteObject     = Share{4, 2, mib, false}
 	RemoteCache      = Share{4, 1, mib, false}
@@ -57,7 +58,7 @@ var (
 var Shares = []Share{
 	Replicas, Offsets, Members, TransactionalIDs, Producers, Queues, Schemas,
 	AppendsInFlight, IncomingMessages, KafkaSessions, Responses, PeerSendQueue, HTTPBodies, FilteredRecords,
-	Memtable, BlockCache, EntryCache, CompactionKeyMap, RemoteObject, RemoteCache, Connections, rest,
+	Memtable, BlockCache, EntryCache, RecentRecords, CompactionKeyMap, RemoteObject, RemoteCache, Connections, rest,
 }
 
 // Of returns the size of one instance on a node with the given memory. Without a memory limit, which

@@ -235,6 +235,17 @@ func SetBase(b []byte, offset int64, leaderEpoch int32) {
 	binary.BigEndian.PutUint32(b[leaderEpochAt:], uint32(leaderEpoch))
 }
 
+// HasBase reports whether SetBase would leave b unchanged.
+func HasBase(b []byte, offset int64, leaderEpoch int32) bool {
+	return binary.BigEndian.Uint64(b[baseOffsetAt:]) == uint64(offset) &&
+		binary.BigEndian.Uint32(b[leaderEpochAt:]) == uint32(leaderEpoch)
+}
+
+// OffsetCount returns how many offsets b spans according to its header, which b must contain in full.
+func OffsetCount(b []byte) int64 {
+	return int64(int32(binary.BigEndian.Uint32(b[lastOffsetDeltaAt:]))) + 1
+}
+
 // SetMaxTimestamp sets the maximum timestamp of b in place and updates the checksum. Offset lookups
 // by timestamp rely on this header field. b must have passed Check.
 func SetMaxTimestamp(b []byte, millis int64) {

@@ -99,15 +99,14 @@ func flagIf(isSet bool, flag uint64) uint64 {
 	return 0
 }
 
-func (f *varintFieldDecoder) readAppendOptions() AppendOptions {
+// readFrom decodes the options into a zero o.
+func (o *AppendOptions) readFrom(f *varintFieldDecoder) {
 	flags := f.uvarintAtMost(knownAppendFlags)
-	o := AppendOptions{
-		KeepOffsets:   flags&flagKeepOffsets != 0,
-		IsRetry:       flags&flagIsRetry != 0,
-		OldestUnacked: flags&flagOldestUnacked != 0,
-		LogAppendTime: flags&flagLogAppendTime != 0,
-		IsConditional: flags&flagIsConditional != 0,
-	}
+	o.KeepOffsets = flags&flagKeepOffsets != 0
+	o.IsRetry = flags&flagIsRetry != 0
+	o.OldestUnacked = flags&flagOldestUnacked != 0
+	o.LogAppendTime = flags&flagLogAppendTime != 0
+	o.IsConditional = flags&flagIsConditional != 0
 
 	if o.KeepOffsets {
 		o.BaseOffset = f.offset()
@@ -121,7 +120,6 @@ func (f *varintFieldDecoder) readAppendOptions() AppendOptions {
 	if flags&flagHasAppendTime != 0 {
 		o.AppendTimeMillis = f.readAppendTime()
 	}
-	return o
 }
 
 func (o *AppendOptions) hasValidBaseOffset() bool {

@@ -4,6 +4,7 @@
 //
 // A StateMachine belongs to its replica's actor. Read, ReadBounds and OffsetAtAppendTime do not use
 // the StateMachine: they take all their data from one store.View, so they see a consistent state.
+// Recent serves the same reads of the last entries from memory.
 //
 // The package does not verify checksums or records, which is the job of the node that admits a
 // batch. It proposes nothing and does no network I/O. Apply never fails; a payload that it cannot

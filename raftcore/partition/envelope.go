@@ -32,23 +32,27 @@ func (c Command) appendEnvelopeHeader(dst []byte) []byte {
 
 // DecodeCommand decodes a payload of either form from a Raft entry of cluster version v. The body
 // aliases payload, and is not validated. A malformed envelope yields the zero Command.
-func DecodeCommand(payload []byte, v raftcore.Version) Command {
+func DecodeCommand(payload []byte, v raftcore.Version) (c Command) {
+	c.decode(payload, v)
+	return c
+}
+
+// decode is DecodeCommand for a zero c. It saves a read the copies of c for each batch.
+func (c *Command) decode(payload []byte, v raftcore.Version) {
 	if !v.Has(raftcore.FeatureCommandEnvelope) || len(payload) == 0 || payload[0] != envelopeMarker {
-		return decodeLegacy(payload, v)
+		*c = decodeLegacy(payload, v)
+		return
 	}
 	if len(payload) < 2 || Kind(payload[1]) == KindNone {
-		return Command{}
+		return
 	}
 
-	c := Command{Kind: Kind(payload[1])}
+	c.Kind = Kind(payload[1])
 	f := varintFieldDecoder{unreadBytes: payload[2:]}
 	if c.Kind == KindAppend {
-		c.Options = f.readAppendOptions()
+		c.Options.readFrom(&f)
 	}
-	if f.malformed {
-		return Command{}
+	if c.Body = f.unreadBytes; f.malformed {
+		*c = Command{}
 	}
-
-	c.Body = f.unreadBytes
-	return c
 }

@@ -26,6 +26,7 @@ type fixture struct {
 	t               testingT
 	kv              *store.MemKV
 	machine         *StateMachine
+	recent          Recent
 	raftEntryData   map[raftcore.Index][]byte
 	raftTermByIndex map[raftcore.Index]uint64
 	lastRaftIndex   raftcore.Index
@@ -72,6 +73,7 @@ func (w *fixture) reopenStateMachine() {
 		w.t.Fatalf("Close: %v", err)
 	}
 	w.machine = m
+	w.recent.Reset(NewRecentBudget(1 << 20))
 }
 
 // applyRaftEntry applies one entry and commits its writes.
@@ -90,7 +92,8 @@ func (w *fixture) applyRaftEntry(timeMillis int64, payloads ...[]byte) []raftcor
 		w.t.Fatalf("Commit: %v", err)
 	}
 
-	w.checkTailMatchesStore()
+	w.publishLastEntry()
+	w.checkLastRecordsInRecent()
 	return outcomes
 }
 
@@ -106,8 +109,12 @@ func (w *fixture) readRaftEntry(i raftcore.Index, _ ...raftcore.Index) (raftcore
 }
 
 func (w *fixture) readBatches(from raftcore.Offset, maxBytes int) (Chunk, error) {
+	return w.readFromStore(w.readRaftEntry, from, ReadOptions{MaxBytes: maxBytes})
+}
+
+func (w *fixture) readFromStore(src EntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
 	v := w.newStoreView()
-	c, err := Read(v, testKeyPrefix, w.readRaftEntry, from, ReadOptions{MaxBytes: maxBytes})
+	c, err := Read(v, testKeyPrefix, src, from, opts)
 	if err := v.Close(); err != nil {
 		w.t.Fatalf("Close: %v", err)
 	}

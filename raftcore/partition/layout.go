@@ -151,7 +151,7 @@ func appendKey(dst, prefix []byte, space byte, id uint64) []byte {
 func partitionStateKey(prefix []byte) []byte { return append(bytes.Clone(prefix), stateKeySpace) }
 
 func indexRowKey(prefix []byte, first raftcore.Offset) []byte {
-	return appendKey(nil, prefix, offsetIndexKeySpace, uint64(first))
+	return appendKey(make([]byte, 0, len(prefix)+keySuffixBytes), prefix, offsetIndexKeySpace, uint64(first))
 }
 
 func timeIndexBlockKey(prefix []byte, end raftcore.Offset) []byte {

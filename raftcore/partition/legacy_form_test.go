@@ -37,7 +37,8 @@ func markForLogAppendTime(batch []byte) []byte {
 func TestLegacyAppendMatchesVersion8(t *testing.T) {
 	for flags := range byte(16) {
 		f := varintFieldDecoder{unreadBytes: []byte{flags, 7, 9}}
-		o := f.readAppendOptions()
+		var o AppendOptions
+		o.readFrom(&f)
 
 		want := producerBatch(1, 0, 2)
 		if o.LogAppendTime {

@@ -8,44 +8,36 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// cacheBudgetBytesDefault is the default limit on the total size of a node's entry caches.
-const cacheBudgetBytesDefault = 128 << 20
-
-// Recent is the memory budget shared by the entry caches of all Raft logs on a node.
+// CacheBudget is the memory budget shared by the entry caches of all Raft logs on a node.
 //
 // If an append exceeds the budget, that log immediately evicts the excess from its own cache,
 // oldest entries first. A log never waits for another log or touches its cache. Idle logs cache
 // little, because every log evicts unneeded entries on each tick (see Log.EvictCacheUpTo).
 //
-// Recent is safe for concurrent use. A nil Recent sets no limit.
-type Recent struct {
+// CacheBudget is safe for concurrent use. A nil CacheBudget sets no limit.
+type CacheBudget struct {
 	bytesMax  int64
 	usedBytes atomic.Int64
 }
 
-// NewCacheBudget returns a cache budget of bytesMax bytes; 0 means 128 MiB.
-func NewCacheBudget(bytesMax int) *Recent {
-	if bytesMax == 0 {
-		bytesMax = cacheBudgetBytesDefault
-	}
-	return &Recent{bytesMax: int64(bytesMax)}
-}
+// NewCacheBudget returns a cache budget of bytesMax bytes.
+func NewCacheBudget(bytesMax int) *CacheBudget { return &CacheBudget{bytesMax: int64(bytesMax)} }
 
 // Bytes returns the total size of the cached entries.
-func (r *Recent) Bytes() int64 { return r.usedBytes.Load() }
+func (b *CacheBudget) Bytes() int64 { return b.usedBytes.Load() }
 
 // adjustUsage adjusts the total size of the cached entries by bytes, which may be negative. It
 // returns the number of bytes by which the total exceeds the budget.
-func (r *Recent) adjustUsage(bytes int) (excessBytes int) {
-	if r == nil || bytes == 0 {
+func (b *CacheBudget) adjustUsage(bytes int) (excessBytes int) {
+	if b == nil || bytes == 0 {
 		return 0
 	}
-	return int(max(0, r.usedBytes.Add(int64(bytes))-r.bytesMax))
+	return int(max(0, b.usedBytes.Add(int64(bytes))-b.bytesMax))
 }
 
 // SetCacheBudget makes the log's entry cache count against a memory budget shared with other logs.
 // Call it before any other method.
-func (l *Log) SetCacheBudget(budget *Recent) { l.cache.sharedBudget = budget }
+func (l *Log) SetCacheBudget(budget *CacheBudget) { l.cache.sharedBudget = budget }
 
 // EvictCacheUpTo evicts the cached entries up to index i. Call it once all replicas have those
 // entries and this replica has applied them.
@@ -75,7 +67,7 @@ type entryCache struct {
 	evictedBytesNotFreed int // total size of evicted entries that are still in the backing array
 	bytesMax             int
 
-	sharedBudget *Recent // shared by all logs of the node; nil means only bytesMax applies
+	sharedBudget *CacheBudget // shared by all logs of the node; nil means only bytesMax applies
 	// Amount last charged to sharedBudget; normally cachedBytes + evictedBytesNotFreed.
 	bytesCountedInBudget int
 }

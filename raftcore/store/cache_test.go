@@ -8,7 +8,7 @@ import (
 )
 
 // openLogsSharingCache opens the logs of several Raft groups with a shared cache budget.
-func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int) (*MemKV, *Recent, []*Log) {
+func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int) (*MemKV, *CacheBudget, []*Log) {
 	t.Helper()
 	kv := NewMem()
 	recent := NewCacheBudget(totalBytes)
@@ -36,7 +36,7 @@ func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int)
 // the caches would hold 5 GB.
 func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 	const groups, entries, data, all = 5000, 16, 128 << 10, 128 << 20
-	_, recent, logs := openLogsSharingCache(t, groups, 1<<20, 0)
+	_, recent, logs := openLogsSharingCache(t, groups, 1<<20, all)
 	payload := make([]byte, data)
 	var wg sync.WaitGroup
 

@@ -128,7 +128,7 @@ type Follower struct {
 // slightly ahead of the follower. If records are still missing afterward, the next read returns an
 // error.
 func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadline time.Time) {
-	if from <= f.localReader.replica.Status.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
+	if from <= f.localReader.replica.Status.ConsumerBounds().HighWatermark || !time.Now().Before(deadline) {
 		return
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)

@@ -90,7 +90,7 @@ func (l *LeaderPartition) ReadWithEntryLimit(
 	return l.ReadBoundsOnly(ctx, from)
 }
 
-// readLocal reads batches from this node's store. It returns no batches if the store does not have
+// readLocal reads batches from this node's replica. It returns no batches if that does not have
 // the given offset yet.
 func (l *LeaderPartition) readLocal(
 	ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int,
@@ -129,7 +129,7 @@ func (l *LeaderPartition) ReadBoundsOnly(ctx context.Context, from raftcore.Offs
 // MayHaveRecords reports whether a read at the given offset might return records. A false result is
 // certain, but a true result is not. It uses cached offsets and does not read the store.
 func (l *LeaderPartition) MayHaveRecords(from raftcore.Offset) bool {
-	b := l.replica.Status.StoredBounds()
+	b := l.replica.Status.ConsumerBounds()
 	return !b.Current || from < l.ReadableEnd(b.LastStable, b.HighWatermark)
 }
 
@@ -142,9 +142,11 @@ func (l *LeaderPartition) ReadableEnd(lastStable, highWatermark raftcore.Offset)
 	return lastStable
 }
 
-// HasWriteInFlight reports whether a write to the store is in progress. The store may then lack
-// records that this leader has already acknowledged.
-func (l *LeaderPartition) HasWriteInFlight() bool { return !l.replica.Status.StoredBounds().Current }
+// CanReadAcknowledged reports whether a read from the given offset sees all records that this leader
+// has acknowledged. Otherwise some may still be on their way to the store.
+func (l *LeaderPartition) CanReadAcknowledged(from raftcore.Offset) bool {
+	return l.replica.Status.CanReadAcknowledged(from, !l.Uncommitted)
+}
 
 // AwaitAcknowledged waits until the records that this leader has acknowledged can be read from the
 // store, or until the deadline.
@@ -235,10 +237,10 @@ func (l *LeaderPartition) checkFetchOffset(
 // Offsets holds the log start offset, last stable offset and high watermark of a partition.
 type Offsets struct{ LogStart, LastStable, HighWatermark raftcore.Offset }
 
-// Offsets returns the partition's offsets from the local store. The result may briefly lag behind
+// Offsets returns the partition's offsets from the local replica. The result may briefly lag behind
 // acknowledged appends. Use CurrentOffsets for a linearizable result.
 func (l *LeaderPartition) Offsets(ctx context.Context) (Offsets, error) {
-	if b, st := l.replica.Status.StoredBounds(), l.replica.Status.Load(); b.Current && st.AppliedTerm == st.Term {
+	if b, st := l.replica.Status.ConsumerBounds(), l.replica.Status.Load(); b.Current && st.AppliedTerm == st.Term {
 		return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, nil
 	}
 

@@ -46,7 +46,7 @@ func (l *LeaderPartition) newLinearizableCursor(ctx context.Context) (*readCurso
 	if l.linearizableBounds.Err != nil {
 		return nil, l.linearizableBounds.Err
 	}
-	if !l.HasWriteInFlight() {
+	if l.replica.Status.StoredBounds().Current {
 		return r, nil
 	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)

@@ -36,7 +36,7 @@ func (d *Local) WatchPartition(
 	if h != w.replica {
 		w.Stop()
 		w.replica = h
-		w.watch.Watcher = watcher
+		w.watch.Watcher, w.watch.ReadsRecent = watcher, true
 	}
 
 	if !hosted {
@@ -68,14 +68,14 @@ func (d *Local) WatchPartition(
 	}
 }
 
-// StoredOffsets returns the offsets of the watched replica, which may lag behind the leader's. It
+// Offsets returns the offsets of the watched replica, which may lag behind the leader's. It
 // returns false if this node has no replica, or the replica is still starting.
-func (w *PartitionWatch) StoredOffsets() (Offsets, bool) {
+func (w *PartitionWatch) Offsets() (Offsets, bool) {
 	if w.replica == nil || w.replica.Status.Load() == nil {
 		return Offsets{}, false
 	}
 
-	b := w.replica.Status.StoredBounds()
+	b := w.replica.Status.ConsumerBounds()
 	return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, true
 }
 

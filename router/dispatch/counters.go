@@ -25,6 +25,7 @@ type Counters struct {
 	Forwarded       atomic.Uint64 // requests forwarded to another node
 	ReadBatches     atomic.Uint64
 	ReadBytes       atomic.Uint64
+	RecentReadBytes atomic.Uint64 // the part of ReadBytes that came from memory
 	Abandoned       atomic.Uint64 // proposals whose outcome is unknown
 	// Shed counts the connections and requests that the client listener rejected to limit memory
 	// use.
@@ -87,4 +88,6 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	c.Shed.Each("router", f)
 	f("log_read_batches_total", "", "", "Record batches read by clients.", c.ReadBatches.Load())
 	f("log_read_bytes_total", "", "", "Bytes of record batches read by clients.", c.ReadBytes.Load())
+	f("log_memory_read_bytes_total", "", "",
+		"Bytes of record batches that clients read from memory, because they follow a producer.", c.RecentReadBytes.Load())
 }

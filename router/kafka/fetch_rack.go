@@ -130,7 +130,7 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	if f.ignoresRedirectWithError() {
 		// A client may store the offsets of any response without an error.
 		r.errorCode = 0
-		if o, known := r.partition.Watch.StoredOffsets(); known {
+		if o, known := r.partition.Watch.Offsets(); known {
 			r.setOffsetBounds(o.LogStart, o.LastStable, o.HighWatermark)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	gates "github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -144,11 +145,12 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r.CacheBytes = sim.config.entryCacheBytes
 	r.ChunkBytes = s.chunkBytes
 	r.RetentionTicks = retentionCheckIntervalTicks
+	r.RecentBudget = partition.NewRecentBudget(recentBudgetBytes(sim.seed))
 
 	if r.CacheBytes > 0 {
 		// The entry caches of all replicas on the node share this memory budget. It is about enough
 		// for the partitions of one topic.
-		r.Recent = store.NewCacheBudget(4 * r.CacheBytes)
+		r.CacheBudget = store.NewCacheBudget(4 * r.CacheBytes)
 	}
 
 	if sim.config.entryBytesMax > 0 {

@@ -79,12 +79,10 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
 		return // removed by retention or deletion
-	case err != nil && n.hadIOError, r.sim.corruptionInjector.handleReadError(n, l.group, err):
-		return
-	case errors.Is(err, errIO), r.sim.lacksReplica(n, l.group):
-		return
 	case err != nil:
-		r.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
+		r.handleReadError(n, l, from, err)
+		return
+	case r.sim.lacksReplica(n, l.group):
 		return
 	case mustHaveData && len(p.recordValues) == 0:
 		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d",
@@ -94,23 +92,14 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 
 	l.operationHistory.RecordReadResponse(ref, int64(r.sim.eventLoop.now), p.recordValues)
 	r.sim.recordChecker.checkRead(n, l, from, p)
-	r.checkTail(n, l.group, p)
+	r.checkRecent(n, l, v, p)
 }
 
-// checkTail checks that the records which a replica keeps in memory for readers are the last ones
-// in its store. p is the result of a read from that store.
-func (r *readerClient) checkTail(n *node, g raftcore.GroupID, p readResult) {
-	h, ok := n.routerCore.Table().Replica(g)
-	if !ok || h.Status.Tail() == nil {
-		return
-	}
-
-	tail := h.Status.Tail()
-	opts := new(partition.ReadOptions)
-	if !tail.CanRead(p.highWatermark-1, opts) || tail.CanRead(p.highWatermark, opts) ||
-		tail.CanRead(p.logStart-1, opts) {
-		r.sim.failf("the tail in memory is stale", "node %d, group %d: the store has offsets [%d, %d)",
-			n.id, g, p.logStart, p.highWatermark)
+// handleReadError reports a violation, unless an injected fault explains the error of a read from n's store.
+func (r *readerClient) handleReadError(n *node, l *observedPartition, from raftcore.Offset, err error) {
+	if !n.hadIOError && !r.sim.corruptionInjector.handleReadError(n, l.group, err) && !errors.Is(err, errIO) &&
+		!r.sim.lacksReplica(n, l.group) {
+		r.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
 	}
 }
 

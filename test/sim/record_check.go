@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 
@@ -200,48 +201,78 @@ type readResult struct {
 func readRecords(
 	v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.ReadOptions,
 ) (readResult, error) {
-	generation, err := store.CurrentKeyGeneration(v, g)
+	chunk, last, err := readView(v, g, from, limit)
 	if err != nil {
 		return readResult{}, err
 	}
 
-	var p readResult
-	entries := partition.NewEntrySource(v, g, generation)
+	values, err := consecutiveValues(chunk.Batches, from)
+	if err != nil {
+		return readResult{}, err
+	}
+	return readResult{values, chunk.Next, last, chunk.LogStart, chunk.HighWatermark}, nil
+}
+
+// readView also returns the position of the Raft entry that holds the chunk's last batch.
+func readView(
+	v store.View, g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions,
+) (chunk partition.Chunk, last raftcore.Position, err error) {
+	generation, err := store.CurrentKeyGeneration(v, g)
+	if err != nil {
+		return chunk, last, err
+	}
+
+	var positions []raftcore.Position
+	var loaded [][]byte
+	entries := store.NewEntryReader(v, g, generation, nil)
 	source := func(i raftcore.Index, upcoming ...raftcore.Index) (raftcore.Position, []byte, error) {
-		at, data, err := entries(i, upcoming...)
-		p.lastEntryPosition = at
+		at, data, err := entries.Read(i, upcoming...)
+		positions, loaded = append(positions, at), append(loaded, data)
 		return at, data, err
 	}
 
-	chunk, err := partition.Read(v, store.StateMachineKeyPrefix(g, generation), source, from, limit)
-	if err != nil {
-		return readResult{}, err
+	opts.Consecutive = func(i raftcore.Index, count, size int, end func() bool) (store.ConsecutiveEntries, error) {
+		c, err := entries.ReadConsecutive(i, count, size, end)
+		for n, e := range c.Entries {
+			positions = append(positions, raftcore.Position{Index: i + raftcore.Index(n), Term: e.Term})
+			loaded = append(loaded, e.Data)
+		}
+		return c, err
 	}
 
-	p.nextOffset = chunk.Next
-	p.logStart = chunk.LogStart
-	p.highWatermark = chunk.HighWatermark
-	for _, b := range chunk.Batches {
+	chunk, err = partition.Read(v, store.StateMachineKeyPrefix(g, generation), source, from, opts)
+
+	// A read can load entries beyond its result.
+	for i := 0; i < len(loaded) && len(chunk.Batches) > 0; i++ {
+		if last = positions[i]; bytes.Contains(loaded[i], chunk.Batches[len(chunk.Batches)-1]) {
+			break
+		}
+	}
+	return chunk, last, err
+}
+
+// consecutiveValues returns the values of the records from the given offset on, which must have no gaps.
+func consecutiveValues(batches [][]byte, from raftcore.Offset) (values []uint64, err error) {
+	for _, b := range batches {
 		records, err := recordbatch.Decode(b)
 		if err != nil {
-			return readResult{}, err
+			return nil, err
 		}
 
 		for _, r := range records {
 			if raftcore.Offset(r.Offset) < from {
 				continue
 			}
-			if want := from + raftcore.Offset(len(p.recordValues)); raftcore.Offset(r.Offset) != want {
-				return readResult{}, fmt.Errorf("offset %d follows %d", r.Offset, want-1)
+			if want := from + raftcore.Offset(len(values)); raftcore.Offset(r.Offset) != want {
+				return nil, fmt.Errorf("offset %d follows %d", r.Offset, want-1)
 			}
 			if len(r.Value) != 8 {
-				return readResult{}, fmt.Errorf("offset %d holds %d bytes, not 8", r.Offset, len(r.Value))
+				return nil, fmt.Errorf("offset %d holds %d bytes, not 8", r.Offset, len(r.Value))
 			}
-			p.recordValues = append(p.recordValues, binary.BigEndian.Uint64(r.Value))
+			values = append(values, binary.BigEndian.Uint64(r.Value))
 		}
 	}
-
-	return p, nil
+	return values, nil
 }
 
 // readAll reads a whole partition from a node's disk.

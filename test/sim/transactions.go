@@ -283,13 +283,8 @@ func readChunk(
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 
-	generation, err := store.CurrentKeyGeneration(v, g)
-	if err != nil {
-		return partition.Chunk{}, err
-	}
-
-	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewEntrySource(v, g, generation),
-		from, opts)
+	chunk, _, err := readView(v, g, from, opts)
+	return chunk, err
 }
 
 // onEntryApplied passes an entry to the model when the first replica has applied it. sc may be nil.
