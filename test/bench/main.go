@@ -40,6 +40,7 @@ var cases = []struct {
 	{"year", uptime.RunYear, "checks that a year of throwaway applications leaves nothing growing (18 minutes)"},
 	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 10 minutes)"},
 	{"delays", uptime.RunDelays, "holds five million delayed jobs on nodes of 256 MiB (root; 10 minutes)"},
+	{"readers", uptime.RunReaders, "serves 150 readers over TLS from nodes of 256 MiB (root; 2 minutes)"},
 	{"tenants", tenants.Run, "a steady tenant beside careless ones, compared with Kafka (14 minutes)"},
 	{"admin", admin.Run, "every request and command at two sizes, compared with Kafka (7 minutes; -short for 1)"},
 }

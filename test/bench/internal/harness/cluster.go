@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,6 +45,8 @@ type Config struct {
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool
 
+	// Hosts, if set, runs the processes of multiraftd.
+	Hosts localcluster.Hosts
 	// Volume, if set, gives each server its own cloud volume.
 	Volume *cloudvolume.Config
 	// RoundTrip is added to the replication between the servers. It cannot be combined with TLS.
@@ -60,10 +63,10 @@ type Cluster struct {
 	Volumes  []*cloudvolume.Volume // set only with Config.Volume
 
 	// These fields are set only with Config.TLS.
-	SASLBrokers []string // addresses that accept SASL_SSL
-	CAFile      string   // PEM file with the CA of the servers' certificates
+	SASLBrokers []string    // addresses that accept SASL_SSL
+	CAFile      string      // PEM file with the CA of the servers' certificates
+	TLSConfig   *tls.Config // for clients
 
-	tlsConfig    *tls.Config // for clients; nil without Config.TLS
 	dir          string
 	kafka        apachekafka.Servers
 	kafkaServers []*localcluster.Process // an element is nil after Kill
@@ -135,6 +138,7 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		NodeFlags:  nodeFlags,
 		Env:        config.Env,
 		MrctlFlags: config.MrctlFlags,
+		Hosts:      config.Hosts,
 	}
 	if config.TLS {
 		c.addTLSFlags(&nodes)
@@ -308,10 +312,28 @@ func (c *Cluster) Close() (err error) {
 // Connect returns a client of the cluster.
 func (c *Cluster) Connect(opts ...kgo.Opt) (*kgo.Client, error) {
 	base := []kgo.Opt{kgo.SeedBrokers(c.Brokers...)}
-	if c.tlsConfig != nil {
-		base = append(base, kgo.DialTLSConfig(c.tlsConfig))
+	if c.TLSConfig != nil {
+		base = append(base, kgo.DialTLSConfig(c.TLSConfig))
 	}
 	return kgo.NewClient(append(base, opts...)...)
+}
+
+// ConnectThrough is like Connect, but passes each TCP connection through wrap.
+func (c *Cluster) ConnectThrough(wrap func(net.Conn) net.Conn, opts ...kgo.Opt) (*kgo.Client, error) {
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		if conn = wrap(conn); c.TLSConfig == nil {
+			return conn, nil
+		}
+
+		config := c.TLSConfig.Clone()
+		config.ServerName = "127.0.0.1"
+		return tls.Client(conn, config), nil
+	}
+	return kgo.NewClient(append(opts, kgo.SeedBrokers(c.Brokers...), kgo.Dialer(dial))...)
 }
 
 // Logf logs a progress message with the system's name.

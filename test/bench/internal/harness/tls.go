@@ -40,8 +40,8 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 		return err
 	}
 
-	c.tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-	if !c.tlsConfig.RootCAs.AppendCertsFromPEM(ca) {
+	c.TLSConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+	if !c.TLSConfig.RootCAs.AppendCertsFromPEM(ca) {
 		return fmt.Errorf("%s contains no certificate", c.CAFile)
 	}
 	return nil

@@ -31,7 +31,13 @@ func findOwnCgroup() (dir, limitFile string, err error) {
 	return dir, limitFile, err
 }
 
-func (c *cgroups) create(memoryBytes int) error {
+func (c *cgroups) create(memoryBytes int) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("cannot create a memory cgroup; -cgroups=false only measures the memory: %w", err)
+		}
+	}()
+
 	parent, limitFile, err := findOwnCgroup()
 	if err != nil {
 		return err
@@ -78,7 +84,7 @@ func withCgroups(
 		hosts := new(cgroups)
 		defer func() { err = errors.Join(err, hosts.remove()) }()
 		if err := hosts.create(memoryBytes); err != nil {
-			return fmt.Errorf("cannot create a memory cgroup; -cgroups=false only measures the memory: %w", err)
+			return err
 		}
 		config.Hosts = hosts
 	}
