@@ -6,6 +6,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -176,7 +177,7 @@ type ReplicaConfig struct {
 	CacheBudget *store.CacheBudget
 	// RecentBudget limits the applied entries that all replicas keep for consumers. If it is nil, they
 	// keep none.
-	RecentBudget *partition.RecentBudget
+	RecentBudget *recent.Budget
 	ChunkBytes   int // size of outgoing snapshot chunks; default 256 KiB
 	// GoesQuiet enables quiescence: an idle Raft group stops its heartbeats and election timers.
 	GoesQuiet bool

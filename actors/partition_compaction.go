@@ -6,6 +6,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -16,8 +17,7 @@ import (
 type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
-	KeepEntry(r *partition.Recent, at raftcore.Position, data []byte)
-	Publish(r *partition.Recent) bool
+	recent.Machine
 	HasTombstonesToExpire() bool
 	// TakeEntriesToRetain returns the Raft entries that hold records. Log truncation must
 	// not delete those entries. The result also lists the entries that the state machine has

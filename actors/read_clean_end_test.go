@@ -19,7 +19,7 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 
 func (fullyCompactedMachine) KeepEntry(*partition.Recent, raftcore.Position, []byte) {}
 
-func (fullyCompactedMachine) Publish(*partition.Recent) bool { return false }
+func (fullyCompactedMachine) Publish(*partition.Recent) int { return 0 }
 
 func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
 

@@ -3,11 +3,11 @@ package actors
 import (
 	"math"
 
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// recentPublisher fills a partition's partition.Recent. It keeps entries only while there are readers,
+// recentPublisher fills a partition's recent.Records. It keeps entries only while there are readers,
 // and each for one to two election timeouts at most.
 type recentPublisher struct {
 	*sharedState
@@ -24,13 +24,13 @@ func (p *recentPublisher) keep(at raftcore.Position, data []byte) {
 		p.ticksWithReaders = p.cfg.ElectionTicks
 	}
 	if p.compacted != nil && p.ticksWithReaders > 0 {
-		p.compacted.KeepEntry(&p.cfg.Status.recent, at, data)
+		p.cfg.Status.recent.Keep(p.compacted, at, data)
 	}
 }
 
 // publish lets consumers see the applied entries, and reports whether they can read new records.
 func (p *recentPublisher) publish() bool {
-	return p.compacted != nil && p.compacted.Publish(&p.cfg.Status.recent)
+	return p.compacted != nil && p.cfg.Status.recent.Publish(p.compacted)
 }
 
 func (p *recentPublisher) advanceTicks(ticks int) {
@@ -49,7 +49,7 @@ func (m *sharedState) resetRecent() { m.cfg.Status.recent.Reset(m.cfg.RecentBudg
 func (m *sharedState) dropRecentEntries() { m.cfg.Status.recent.DropBefore(math.MaxInt64) }
 
 // Recent returns the replica's last applied records. Callers may only read it.
-func (b *PublishedStatus) Recent() *partition.Recent { return &b.recent }
+func (b *PublishedStatus) Recent() *recent.Records { return &b.recent }
 
 // ConsumerBounds is like StoredBounds, but has the last stable offset and the high watermark of the
 // applied entries, which a consumer may have seen in Recent. It is Current if its log start is.

@@ -4,12 +4,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-func newRecentFixture(t *testing.T) (*fixture, *partition.RecentBudget) {
-	budget := partition.NewRecentBudget(1 << 20)
+func newRecentFixture(t *testing.T) (*fixture, *recent.Budget) {
+	budget := recent.NewBudget(1 << 20)
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.RecentBudget = budget })
 	r.electAsLeader()
 	return r, budget
@@ -38,7 +39,9 @@ func TestConsumersSeeRecordsBeforeTheyAreStored(t *testing.T) {
 	if !slices.Equal(consumer.notifications, []bool{false, true}) || !slices.Equal(queue.notifications, []bool{false}) {
 		t.Errorf("the watchers got %v and %v, want only the first to see the write", consumer, queue)
 	}
-	if got, want := b.ConsumerBounds(), (StoredBounds{0, 2, 2, true}); got != want || b.StoredBounds().HighWatermark != 0 {
+
+	got, want := b.ConsumerBounds(), StoredBounds{LastStable: 2, HighWatermark: 2, Current: true}
+	if got != want || b.StoredBounds().HighWatermark != 0 {
 		t.Errorf("ConsumerBounds() = %+v with %+v stored, want %+v with nothing", got, b.StoredBounds(), want)
 	}
 	if c, _, err := b.Recent().Read(0, new(partition.ReadOptions)); c.Next != 2 || err != nil ||

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // Status is the state that a replica publishes. It is immutable once published.
@@ -146,7 +146,7 @@ type PublishedStatus struct {
 	latestStatus atomic.Pointer[Status]
 	term         atomic.Uint64 // see CurrentTerm
 	mailbox      atomic.Pointer[batchingMailbox]
-	recent       partition.Recent
+	recent       recent.Records
 	watches      watchList
 	shareWatches watchList // only its list of watches is used
 	lastTransfer atomic.Pointer[announcedTransfer]

@@ -8,10 +8,10 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -59,7 +59,7 @@ type Parts struct {
 	CacheBytes, EntryBytesMax, RetentionTicks int
 	// CacheBudget and RecentBudget are shared by all replicas. See [actors.ReplicaConfig].
 	CacheBudget  *store.CacheBudget
-	RecentBudget *partition.RecentBudget
+	RecentBudget *recent.Budget
 	// CommitBytesMax limits the size of one batch of Raft log entries that is written to KV. See
 	// [actors.LogWriterConfig].
 	CommitBytesMax int

@@ -18,6 +18,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/node/datadir"
@@ -32,7 +33,6 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
@@ -85,7 +85,7 @@ type sharedNodeState struct {
 	counters                     nodeCounters
 	diskSpace                    actors.Space
 	entryCache                   *store.CacheBudget // cache of recent entries of all Raft logs
-	recentRecords                *partition.RecentBudget
+	recentRecords                *recent.Budget
 	certs                        listenerCerts
 	oauthTokenChecker            *tokens.Checker // nil if OAuth is disabled
 	signOn                       *oidc.Provider  // nil unless the console signs in with OpenID Connect
@@ -167,7 +167,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.memoryBudget = memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.isClientCertOptional = n.authorizationEnabled
 	n.entryCache = store.NewCacheBudget(int(capacity.EntryCache.Of(cfg.MemoryBytes)))
-	n.recentRecords = partition.NewRecentBudget(int(capacity.RecentRecords.Of(cfg.MemoryBytes)))
+	n.recentRecords = recent.NewBudget(int(capacity.RecentRecords.Of(cfg.MemoryBytes)))
 	n.clock = systemClock{startTime: time.Now()}
 	n.counters.actors.Nanos = n.clock.monotonicNanos
 	n.counters.router.Nanos = n.clock.monotonicNanos

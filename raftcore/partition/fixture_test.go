@@ -26,6 +26,7 @@ type fixture struct {
 	t               testingT
 	kv              *store.MemKV
 	machine         *StateMachine
+	forgetsEntry    bool // keeps the next entries out of recent
 	recent          Recent
 	raftEntryData   map[raftcore.Index][]byte
 	raftTermByIndex map[raftcore.Index]uint64
@@ -73,7 +74,7 @@ func (w *fixture) reopenStateMachine() {
 		w.t.Fatalf("Close: %v", err)
 	}
 	w.machine = m
-	w.recent.Reset(NewRecentBudget(1 << 20))
+	w.recent = Recent{}
 }
 
 // applyRaftEntry applies one entry and commits its writes.

@@ -1,10 +1,8 @@
 package partition
 
 import (
-	"container/list"
 	"slices"
 	"sort"
-	"sync"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -13,127 +11,84 @@ import (
 // records. Consumers near the end of the log read those without the offset index or a file, even
 // before the store has their rows. The entries' data is shared with Raft and with all readers.
 //
-// The zero value serves no read. One goroutine may change a Recent while others read it.
+// The zero value serves no read. A Recent is not safe for concurrent use.
 type Recent struct {
-	mu       sync.Mutex
-	hasState bool
-	state    partitionState
-	entries  []*recentEntry // consecutive rows, of which the last ends at the high watermark
-
-	// Only the goroutine that changes r uses these fields.
-	budget      *RecentBudget
+	hasState    bool
+	state       partitionState
+	entries     []*recentEntry // consecutive rows, of which the last ends at the high watermark
 	unpublished []*recentEntry
 }
 
-// recentEntry is immutable, except for inBudget.
+// recentEntry is immutable.
 type recentEntry struct {
 	row        offsetIndexRow
 	batchBytes int // what the row counts for in the partition's size
 	term       uint64
 	data       []byte
-
-	owner    *Recent
-	inBudget *list.Element // guarded by the budget's lock
-}
-
-// Reset makes r serve no read until the next call of Publish. It keeps entries within the given budget
-// from then on, or none if that is nil.
-func (r *Recent) Reset(budget *RecentBudget) {
-	r.mu.Lock()
-	dropped := r.entries
-	r.hasState, r.entries = false, nil
-	r.mu.Unlock()
-
-	r.budget.exchange(dropped, nil)
-	r.budget, r.unpublished = budget, nil
 }
 
 // KeepEntry lets the next call of Publish add the Raft entry that m has just applied to r, if that has
 // stored records. The data must never change.
 func (m *StateMachine) KeepEntry(r *Recent, at raftcore.Position, data []byte) {
-	if m.lastIndexRow.raftIndex != at.Index || !r.budget.accepts(data) {
+	if m.lastIndexRow.raftIndex != at.Index {
 		return
 	}
 
-	e := &recentEntry{
-		row:        m.lastIndexRow,
-		batchBytes: int(m.state.totalBytesWritten - m.lastIndexRow.cumulativeBytesBefore),
-		term:       at.Term,
-		data:       data,
-		owner:      r,
-	}
+	batchBytes := int(m.state.totalBytesWritten - m.lastIndexRow.cumulativeBytesBefore)
+	e := &recentEntry{m.lastIndexRow, batchBytes, at.Term, data}
 	e.row.skippedPayloadIndexes = slices.Clone(e.row.skippedPayloadIndexes)
 	r.unpublished = append(r.unpublished, e)
 }
 
-// Publish makes the current state of m readable from r, and reports whether r has gained entries. Call
+// Publish makes the current state of m readable from r, and returns how many entries r has gained. Call
 // it after applying entries, and before their changes reach the store.
-func (m *StateMachine) Publish(r *Recent) bool {
+func (m *StateMachine) Publish(r *Recent) (added int) {
 	// Records that are not in memory make all earlier entries useless.
-	added, first := r.unpublished, m.state.highWatermark
-	n := len(added)
-	for ; n > 0 && added[n-1].row.endOffset() == first; n-- {
-		first = added[n-1].row.firstOffset
+	n, first := len(r.unpublished), m.state.highWatermark
+	for ; n > 0 && r.unpublished[n-1].row.endOffset() == first; n-- {
+		first = r.unpublished[n-1].row.firstOffset
 	}
-	added = added[n:]
-
-	r.mu.Lock()
-	end := m.state.firstIndexedOffset()
 	if r.state.highWatermark != first {
-		end = offsetMax
+		r.DropOldest(r.Len())
 	}
-	dropped := r.takeEntriesBefore(end)
-	r.hasState, r.state, r.entries = true, m.state, append(r.entries, added...)
-	r.mu.Unlock()
 
-	r.budget.exchange(dropped, added)
+	r.DropBefore(m.state.firstIndexedOffset())
+	r.hasState, r.state, r.entries = true, m.state, append(r.entries, r.unpublished[n:]...)
+	added = len(r.unpublished) - n
+
 	clear(r.unpublished)
 	r.unpublished = r.unpublished[:0]
-	return len(added) > 0
+	return added
 }
 
-// DropBefore frees the entries that have only records before the given offset.
-func (r *Recent) DropBefore(end raftcore.Offset) {
-	r.mu.Lock()
-	dropped := r.takeEntriesBefore(end)
-	r.mu.Unlock()
-	r.budget.exchange(dropped, nil)
-}
+// Len returns the number of entries.
+func (r *Recent) Len() int { return len(r.entries) }
 
-// takeEntriesBefore removes and returns the entries that end at or before end. The caller must hold r.mu.
-func (r *Recent) takeEntriesBefore(end raftcore.Offset) []*recentEntry {
-	n := 0
-	for n < len(r.entries) && r.entries[n].row.endOffset() <= end {
-		n++
-	}
+// EntryBytes returns the size of an entry. The oldest is entry 0.
+func (r *Recent) EntryBytes(i int) int { return len(r.entries[i].data) }
 
-	taken := append([]*recentEntry(nil), r.entries[:n]...)
+// DropOldest frees n entries.
+func (r *Recent) DropOldest(n int) {
 	clear(r.entries[:n])
 	if r.entries = r.entries[n:]; len(r.entries) == 0 {
 		r.entries = nil
 	}
-	return taken
+}
+
+// DropBefore frees the entries that have only records before the given offset.
+func (r *Recent) DropBefore(end raftcore.Offset) { r.DropOldest(r.countBefore(end)) }
+
+func (r *Recent) countBefore(end raftcore.Offset) int {
+	return sort.Search(len(r.entries), func(i int) bool { return r.entries[i].row.endOffset() > end })
 }
 
 // Bounds returns the published offsets, which are at least those in the store. ok is false if there are none.
 func (r *Recent) Bounds() (logStart, lastStable, highWatermark raftcore.Offset, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if !r.hasState {
-		return 0, 0, 0, false
-	}
-	return r.state.logStart, r.state.lastStableOffset(), r.state.highWatermark, true
+	return r.state.logStart, r.state.lastStableOffset(), r.state.highWatermark, r.hasState
 }
 
-// CanRead reports whether r can currently serve a read from the given offset.
+// CanRead reports whether r can serve a read from the given offset.
 func (r *Recent) CanRead(from raftcore.Offset, isReadCommitted bool) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.canRead(from, isReadCommitted)
-}
-
-func (r *Recent) canRead(from raftcore.Offset, isReadCommitted bool) bool {
 	first := r.state.highWatermark
 	if len(r.entries) > 0 {
 		first = r.entries[0].row.firstOffset
@@ -144,52 +99,55 @@ func (r *Recent) canRead(from raftcore.Offset, isReadCommitted bool) bool {
 		(!isReadCommitted || from >= r.state.transactions.abortedEndOffset)
 }
 
-// Read returns what the function Read would once the store has caught up, except that nobody may modify
-// the batches. ok is false if the caller must read the store.
-func (r *Recent) Read(from raftcore.Offset, opts *ReadOptions) (c Chunk, ok bool, err error) {
-	var e *recentEntry
-	f := newChunkBuilder(func(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
-		return raftcore.Position{Index: i, Term: e.term}, e.data, nil
-	}, opts)
-	f.sharesEntries = true
+// RecentRead is a read that no longer depends on its Recent.
+type RecentRead struct {
+	builder readResultBuilder
+	entries []*recentEntry
+}
 
-	entries, ok := r.beginRead(&f, from, opts)
-	if !ok {
-		return Chunk{}, false, nil
+// BeginRead gives read the bounds and the entries that fit it. It returns false if the caller must read
+// the store.
+func (r *Recent) BeginRead(read *RecentRead, from raftcore.Offset, opts *ReadOptions) bool {
+	if !r.CanRead(from, opts.ReadCommitted) {
+		return false
 	}
 
-	heldBytes := 0
-	f.result.Batches = make([][]byte, 0, len(entries))
-	for i := 0; i < len(entries) && !f.noMoreBatches; i++ {
-		e = entries[i]
+	*read = RecentRead{builder: newChunkBuilder(nil, opts)}
+	f := &read.builder
+	if f.begin(&r.state, from, opts); from >= f.endOffset {
+		return true
+	}
+
+	rest, n := r.entries[r.countBefore(from):], 0
+	for bytes := 0; n < len(rest) && f.hasRoomFor(&rest[n].row, rest[n].batchBytes, bytes, n == 0); n++ {
+		bytes += rest[n].batchBytes
+	}
+	read.entries = slices.Clone(rest[:n])
+	return true
+}
+
+// Finish returns what the function Read would once the store has caught up, except that nobody may
+// modify the batches.
+func (r *RecentRead) Finish() (Chunk, error) {
+	var e *recentEntry
+	f := &r.builder
+	f.sharesEntries = true
+	f.entrySource = func(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
+		return raftcore.Position{Index: i, Term: e.term}, e.data, nil
+	}
+
+	from, heldBytes := f.result.Next, 0
+	f.result.Batches = make([][]byte, 0, len(r.entries))
+	for i := 0; i < len(r.entries) && !f.noMoreBatches; i++ {
+		e = r.entries[i]
 		heldBytes += len(e.data)
 		if err := f.addBatchesOfIndexRow(&e.row); err != nil {
-			return Chunk{}, true, err
+			return Chunk{}, err
 		}
 	}
 
 	copyIfSmallPart(f.result.Batches, heldBytes)
-	return f.finishChunk(from), true, nil
-}
-
-// beginRead sets the bounds of a read, and returns the entries that fit it.
-func (r *Recent) beginRead(f *readResultBuilder, from raftcore.Offset, opts *ReadOptions) ([]*recentEntry, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if !r.canRead(from, opts.ReadCommitted) {
-		return nil, false
-	}
-	if f.begin(&r.state, from, opts); from >= f.endOffset {
-		return nil, true
-	}
-
-	rest := r.entries[sort.Search(len(r.entries), func(i int) bool { return r.entries[i].row.endOffset() > from }):]
-	n := 0
-	for bytes := 0; n < len(rest) && f.hasRoomFor(&rest[n].row, rest[n].batchBytes, bytes, n == 0); n++ {
-		bytes += rest[n].batchBytes
-	}
-	return slices.Clone(rest[:n]), true
+	return f.finishChunk(from), nil
 }
 
 // copyIfSmallPart replaces batches with copies if they are a small part of the entries that they keep in

@@ -14,14 +14,24 @@ import (
 
 func (w *fixture) publishLastEntry() {
 	at := raftcore.Position{Index: w.lastRaftIndex, Term: w.raftTerm}
-	w.machine.KeepEntry(&w.recent, at, w.raftEntryData[w.lastRaftIndex])
+	if !w.forgetsEntry {
+		w.machine.KeepEntry(&w.recent, at, w.raftEntryData[w.lastRaftIndex])
+	}
 	w.machine.Publish(&w.recent)
+}
+
+func (w *fixture) readRecent(from raftcore.Offset, opts *ReadOptions) (c Chunk, ok bool, err error) {
+	var read RecentRead
+	if ok = w.recent.BeginRead(&read, from, opts); ok {
+		c, err = read.Finish()
+	}
+	return c, ok, err
 }
 
 // checkRecentRead compares a read from memory with that from the store, and reports whether there was one.
 func (w *fixture) checkRecentRead(from raftcore.Offset, opts ReadOptions) bool {
 	w.t.Helper()
-	got, ok, gotErr := w.recent.Read(from, &opts)
+	got, ok, gotErr := w.readRecent(from, &opts)
 	if !ok {
 		return false
 	}
@@ -47,10 +57,8 @@ func TestRecentMatchesStore(t *testing.T) {
 	servedReads := 0
 	rapid.Check(t, func(t *rapid.T) {
 		l := newRandomLog(t)
-		budget := NewRecentBudget(rapid.SampledFrom([]int{3 << 10, 8 << 10, 1 << 20}).Draw(t, "budget"))
-		l.recent.Reset(budget)
-
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
+			l.forgetsEntry = l.isRare("entry without readers")
 			l.applyRandomEntry()
 			_, high := l.machine.Bounds()
 			if l.isRare("sweep") {
@@ -70,10 +78,6 @@ func TestRecentMatchesStore(t *testing.T) {
 			}
 			if !reflect.DeepEqual(entries, l.raftEntryData) {
 				t.Fatalf("a read with %+v has modified a shared entry", opts)
-			}
-			if budget.Bytes() > budget.bytesMax || budget.entries.Len() != len(l.recent.entries) {
-				t.Fatalf("the budget counts %d bytes in %d entries, want at most %d in %d",
-					budget.Bytes(), budget.entries.Len(), budget.bytesMax, len(l.recent.entries))
 			}
 		}
 	})
@@ -109,37 +113,10 @@ func TestRecentSharesOnlyCorrectlyStampedBatches(t *testing.T) {
 	w.applyStamped(4, batchOfBytes(100), batchOfBytes(50<<10))
 
 	for from, want := range map[raftcore.Offset]bool{0: true, 2: true, 3: false, 4: false, 5: true} {
-		first, _, _ := w.recent.Read(from, &ReadOptions{MaxBytes: 1})
-		second, _, _ := w.recent.Read(from, &ReadOptions{MaxBytes: 1})
+		first, _, _ := w.readRecent(from, &ReadOptions{MaxBytes: 1})
+		second, _, _ := w.readRecent(from, &ReadOptions{MaxBytes: 1})
 		if got := &first.Batches[0][0] == &second.Batches[0][0]; got != want {
 			t.Errorf("two reads from offset %d share their batch: %v, want %v", from, got, want)
 		}
-	}
-}
-
-func TestRecentBudgetEvictsOldestOfAllPartitions(t *testing.T) {
-	budget := NewRecentBudget(16 << 10)
-	quiet, busy := newFixture(t), newFixture(t)
-	quiet.recent.Reset(budget)
-	busy.recent.Reset(budget)
-
-	quiet.applyRaftEntry(1, batchOfBytes(1000))
-	for range 8 {
-		busy.applyRaftEntry(1, batchOfBytes(1000))
-	}
-	if !quiet.recent.CanRead(0, false) {
-		t.Errorf("an entry was evicted at %d bytes", budget.Bytes())
-	}
-
-	for range 8 {
-		busy.applyRaftEntry(1, batchOfBytes(1000))
-	}
-	if quiet.recent.CanRead(0, false) || busy.recent.CanRead(0, false) || !busy.recent.CanRead(8, false) {
-		t.Errorf("%d and %d entries are left, want only the newest", len(quiet.recent.entries), len(busy.recent.entries))
-	}
-
-	busy.applyRaftEntry(1, batchOfBytes(3000))
-	if busy.recent.CanRead(16, false) || !busy.recent.CanRead(17, false) || budget.Bytes() != 0 {
-		t.Errorf("%d bytes are in use after an entry of over an eighth of the budget, want 0", budget.Bytes())
 	}
 }

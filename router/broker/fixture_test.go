@@ -40,8 +40,9 @@ type fakeBackend struct {
 	kv      *store.MemKV
 	machine *partition.StateMachine
 
-	diskErr      error // the result of RoomFor
-	readIndexErr error // the result of every ReadIndex
+	diskErr        error  // the result of RoomFor
+	readIndexErr   error  // the result of every ReadIndex
+	beforeWaitEnds func() // may be nil
 
 	proposals chan *actors.Propose
 	waiters   chan *actors.WaitReadableRequest // reads that wait for an offset that is not stored
@@ -65,6 +66,9 @@ func (b *fakeBackend) Dispatch(items ...dispatch.Routed) {
 		case *actors.ReadEndOffset:
 			m.Reply.OnEndOffset(logStart, highWatermark, testTerm, b.readIndexErr)
 		case *actors.WaitReadableRequest:
+			if b.beforeWaitEnds != nil {
+				b.beforeWaitEnds()
+			}
 			if m.Offset == actors.AllAppliedRecords || m.Offset < highWatermark {
 				m.Reply <- nil
 			} else {
@@ -219,7 +223,10 @@ func (f *fixture) storeRecords(values ...string) {
 	}
 }
 
-func (f *fixture) storeBatch(batch []byte) {
+func (f *fixture) storeBatch(batch []byte) { must(f.t, f.kv.Commit(f.applyBatch(batch), true)) }
+
+// applyBatch returns the writes that store a batch.
+func (f *fixture) applyBatch(batch []byte) *store.Batch {
 	last, err := f.log.LastIndex()
 	must(f.t, err)
 
@@ -237,7 +244,7 @@ func (f *fixture) storeBatch(batch []byte) {
 	if o := f.machine.Apply(at, e, &b)[0]; o.Verdict != raftcore.Accepted {
 		f.t.Fatalf("Apply(batch) = %+v, want Accepted", o)
 	}
-	must(f.t, f.kv.Commit(&b, true))
+	return &b
 }
 
 func (f *fixture) batch(values ...string) []byte {

@@ -33,6 +33,9 @@ type LeaderPartition struct {
 	WithAppendTimes bool
 	// RemoteDeadline, if set, replaces RemoteWaitMax in a search by time, so that several can share it.
 	RemoteDeadline time.Time
+	// StoreDeadline, if set, lets a read wait for acknowledged records that have left the memory before they
+	// have reached the store.
+	StoreDeadline time.Time
 
 	linearizableBounds *request.LogBounds // cached ReadIndex result; nil until first needed
 }
@@ -87,7 +90,18 @@ func (l *LeaderPartition) ReadWithEntryLimit(
 	if err != nil || len(c.Batches) > 0 || c.Next > from || c.UnreadEntryBytes > 0 {
 		return c, l.reader.readError(err)
 	}
-	return l.ReadBoundsOnly(ctx, from)
+
+	c, err = l.ReadBoundsOnly(ctx, from)
+	deadline := l.StoreDeadline
+	if err != nil || from >= l.ReadableEnd(c.LastStable, c.HighWatermark) || !time.Now().Before(deadline) {
+		return c, err
+	}
+
+	if !l.replica.Status.Recent().CanRead(from, !l.Uncommitted) {
+		l.AwaitAcknowledged(ctx, deadline)
+	}
+	l.StoreDeadline = time.Time{}
+	return l.ReadWithEntryLimit(ctx, from, bytesMax, entryBytesMax)
 }
 
 // readLocal reads batches from this node's replica. It returns no batches if that does not have

@@ -89,5 +89,6 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("log_read_batches_total", "", "", "Record batches read by clients.", c.ReadBatches.Load())
 	f("log_read_bytes_total", "", "", "Bytes of record batches read by clients.", c.ReadBytes.Load())
 	f("log_memory_read_bytes_total", "", "",
-		"Bytes of record batches that clients read from memory, because they follow a producer.", c.RecentReadBytes.Load())
+		"Bytes of record batches that clients read from memory, because they follow a producer.",
+		c.RecentReadBytes.Load())
 }

@@ -100,7 +100,8 @@ var determinismRules = []determinismRule{
 		reason:        "the log, the engine and the in-memory store run in the simulator"},
 	// actors/clock.go is exempt from the ban on clocks, because it reads the process's monotonic
 	// clock. The simulator never runs that code, because it supplies its own monotonic time.
-	{appliesToPaths: "actors actors/cleaner actors/controller actors/repairer", exemptFiles: "actors/clock.go",
+	{appliesToPaths: "actors actors/cleaner actors/controller actors/recent actors/repairer",
+		exemptFiles:   "actors/clock.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "actors run in the simulator; the node injects clock, randomness and disk"},

@@ -9,6 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/actors/recent"
 	"github.com/multiraftd/multiraftd/internal/lineage"
 	nodes "github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/datadir"
@@ -145,7 +146,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r.CacheBytes = sim.config.entryCacheBytes
 	r.ChunkBytes = s.chunkBytes
 	r.RetentionTicks = retentionCheckIntervalTicks
-	r.RecentBudget = partition.NewRecentBudget(recentBudgetBytes(sim.seed))
+	r.RecentBudget = recent.NewBudget(recentBudgetBytes(sim.seed))
 
 	if r.CacheBytes > 0 {
 		// The entry caches of all replicas on the node share this memory budget. It is about enough

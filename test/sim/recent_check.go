@@ -29,8 +29,8 @@ func (r *readerClient) checkRecent(n *node, l *observedPartition, v store.View, 
 		return
 	}
 	if high < stored.highWatermark || isStored && high != stored.highWatermark {
-		r.sim.failf("the records in memory are stale", "node %d, group %d: the high watermark is %d, and %d in the store",
-			n.id, l.group, high, stored.highWatermark)
+		r.sim.failf("the records in memory are stale",
+			"node %d, group %d: the high watermark is %d, and %d in the store", n.id, l.group, high, stored.highWatermark)
 		return
 	}
 

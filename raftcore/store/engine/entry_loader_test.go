@@ -182,7 +182,8 @@ func TestEntryLoaderEqualsGet(t *testing.T) {
 			clear(got[:cap(got)])
 		}
 
-		checkLocate(t, v, indexes[0], rapid.IntRange(1, 100).Draw(t, "count"), rapid.IntRange(0, 50_000).Draw(t, "bytes"))
+		count := rapid.IntRange(1, 100).Draw(t, "count")
+		checkLocate(t, v, indexes[0], count, rapid.IntRange(0, 50_000).Draw(t, "bytes"))
 	})
 }
 
