@@ -167,7 +167,8 @@ var allSettings = append([]settingDefinition{
 			"files](storage.md#sealed-files), where they are sorted by partition so that old records are faster to " +
 			"read.\n\n" +
 			"`seal-after` is the time from when the node stops writing to a segment until it seals that segment. " +
-			"With `auto`, a segment is sealed after 10 minutes, or earlier if the journal has 16 newer segments."},
+			"With `auto`, a segment is sealed after 10 minutes, or earlier if the journal has 16 newer segments " +
+			"or the disk is idle."},
 	{name: "erase-deadline", defaultValue: "168h0m0s",
 		flagUsage: "how long deleted data may stay in the node's files",
 		docsDescription: "The node [rewrites the files](compaction.md#erasing-data) that still hold deleted data " +

@@ -19,6 +19,7 @@ import (
 const (
 	// Without SealingOptions.After, a segment is sealed after sealAfterDefault, or when there are
 	// unsealedSegmentsMax newer ones. It is then often still cached, and its keys are cheap to delete.
+	// An idle disk does not wait for either.
 	sealAfterDefault    = 10 * time.Minute
 	unsealedSegmentsMax = 16
 	// sealRetryInterval keeps a failing disk from writing the same file again and again.
@@ -56,6 +57,7 @@ type sealSchedule struct {
 	lastSegment uint32 // see SealOptions.LastSegment
 	status      SealingStatus
 	roundErr    error
+	idle        idleDetector
 }
 
 type segmentClosing struct {
@@ -67,6 +69,7 @@ type segmentClosing struct {
 func (p *journaledPebble) updateSealSchedule() {
 	s := &p.schedule
 	s.mu.Lock()
+	s.idle.sample(p.Journal().EndPosition(), time.Now())
 	if closed := p.Journal().EndPosition().Segment() - 1; closed > s.lastClosed {
 		s.lastClosed = closed
 		s.closings = append(s.closings, segmentClosing{closed, time.Now()})
@@ -115,11 +118,8 @@ func (p *journaledPebble) newSealTask(ctx context.Context) func() error {
 
 	return func() (err error) {
 		for hasWorked := true; hasWorked && err == nil; {
-			s.mu.Lock()
-			o.LastSegment = s.lastSegment
-			s.mu.Unlock()
-
 			if err = o.BeforeStep(); err == nil {
+				o.LastSegment = p.lastSegmentToSeal()
 				hasWorked, err = p.Seal(o)
 			}
 
@@ -140,6 +140,19 @@ func (p *journaledPebble) newSealTask(ctx context.Context) func() error {
 		}
 		return err
 	}
+}
+
+// lastSegmentToSeal returns SealOptions.LastSegment for the next round. The segments that only an idle
+// disk allows are no backlog, and wait again when writes resume.
+func (p *journaledPebble) lastSegmentToSeal() uint32 {
+	s := &p.schedule
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if p.sealingOptions.After == 0 && s.idle.isIdle(p.Journal().EndPosition(), time.Now()) {
+		return s.lastClosed
+	}
+	return s.lastSegment
 }
 
 // awaitTurnToSeal leaves the disk to the clients while they need all of it.
