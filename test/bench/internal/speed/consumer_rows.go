@@ -12,7 +12,7 @@ import (
 const (
 	measurementTime = 1500 * time.Millisecond
 	// recentAge is the time between writing and reading the backlog in the row "recent".
-	recentAge = 5 * time.Second
+	recentAge = 12 * time.Second
 
 	// A fan-out measurement runs in steps, and fanoutStepsMax limits its disk use on a fast machine. A write
 	// costs about as much as two reads, so a step writes fanoutStepMB/(readers+2).
