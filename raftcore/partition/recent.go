@@ -131,7 +131,7 @@ func (r *Recent) BeginRead(read *RecentRead, from raftcore.Offset, opts *ReadOpt
 func (r *RecentRead) Finish() (Chunk, error) {
 	var e *recentEntry
 	f := &r.builder
-	f.sharesEntries = true
+	f.sharesData = true
 	f.entrySource = func(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
 		return raftcore.Position{Index: i, Term: e.term}, e.data, nil
 	}
@@ -150,8 +150,8 @@ func (r *RecentRead) Finish() (Chunk, error) {
 	return f.finishChunk(from), nil
 }
 
-// copyIfSmallPart replaces batches with copies if they are a small part of the entries that they keep in
-// memory. A slow consumer would otherwise hold far more than its response counts for.
+// copyIfSmallPart replaces batches with copies if they are a small part of the shared bytes that they keep
+// in memory. A slow consumer would otherwise hold far more than its response counts for.
 func copyIfSmallPart(batches [][]byte, heldBytes int) {
 	const heldFactorMax, allowanceBytes = 3, 8 << 10
 

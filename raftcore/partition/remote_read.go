@@ -3,7 +3,6 @@ package partition
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -26,10 +25,13 @@ func (f *readResultBuilder) addRemoteBatches(v store.View, prefix []byte, b *par
 			break
 		}
 
+		before := len(f.result.Batches)
 		err := b.scanSection(opts.RemoteSections, o, i, func(batch *StoredBatch) bool {
 			f.addRemoteBatch(batch, opts)
 			return !f.isFull()
 		})
+
+		copyIfSmallPart(f.result.Batches[before:], int(o.Sections[i].Bytes))
 		if err != nil && f.hasAddedOrSkippedBatch {
 			f.noMoreBatches = true
 		} else if err != nil {
@@ -81,8 +83,9 @@ func (f *readResultBuilder) addRemoteBatch(b *StoredBatch, opts *ReadOptions) {
 		return
 	}
 
-	b.Data = slices.Clone(b.Data) // the section is shared, and the caller owns the result
+	f.sharesData = true
 	f.addBatch(b)
+	f.sharesData = false
 }
 
 // remoteOffsetAtAppendTime is OffsetAtAppendTime for a time that is not after any local record.

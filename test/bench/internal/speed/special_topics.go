@@ -73,7 +73,8 @@ func transactionalRow() consumerRow {
 // tieredRow reads from a bucket that is a local directory, so that the node limits the rate.
 func tieredRow() consumerRow {
 	row := specialTopicRow("tiered", func(ctx context.Context, s rowServer) (measureFunc, error) {
-		b, err := s.writeBacklog(ctx, storedTopic{batchKiB: 16, partitions: 12, megabytes: 200}, s.topic)
+		// The topic is larger than the cache of remote records in any release.
+		b, err := s.writeBacklog(ctx, storedTopic{batchKiB: 16, partitions: 12, megabytes: 400}, s.topic)
 		if err != nil {
 			return nil, err
 		}
