@@ -157,6 +157,9 @@ type ProducerConfig struct {
 	// replace or reject those. It is meant for restoring or copying records. On a topic with such
 	// settings, it requires the alter-configs permission.
 	KeepTimestamps bool
+	// KeepZeroTimestamps makes [Producer.Append] send a timestamp of 0 unchanged, instead of the
+	// current time. It is meant for copying records.
+	KeepZeroTimestamps bool
 	// KeepOffsets stores each batch from [Producer.AppendBatch] at the offsets that are encoded in
 	// the batch, even if that leaves offsets without records. It is meant for restoring or copying
 	// a compacted topic. [Producer.Append] cannot be used.

@@ -204,7 +204,8 @@ func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 
 // Append copies r into the Producer's buffer and returns without waiting for the acknowledgment.
 // partition is a partition number or [AnyPartition]. If the buffer is full, Append blocks until
-// there is space or ctx ends. A timestamp of 0 is replaced with the current time.
+// there is space or ctx ends. A timestamp of 0 is replaced with the current time, unless
+// ProducerConfig.KeepZeroTimestamps is set.
 //
 // An error means that r was not accepted. The result of an accepted record is reported by the
 // Ticket, ProducerConfig.OnAck and Flush.
@@ -234,7 +235,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 	}
 
 	now := time.Now()
-	if r.TimestampMillis == 0 {
+	if r.TimestampMillis == 0 && !p.cfg.KeepZeroTimestamps {
 		r.TimestampMillis = now.UnixMilli()
 	}
 	return p.addRecord(p.choosePartitionQueue(partition, r.Key, bytes), r, bytes, now), nil
