@@ -5,6 +5,7 @@ package main
 var commandSynonyms = map[string][]string{
 	"mrctl produce":                   {"publish", "pub", "put", "send", "write"},
 	"mrctl consume":                   {"subscribe", "sub", "get", "tail", "cat", "fetch"},
+	"mrctl copy":                      {"cp", "replay", "republish"},
 	"mrctl topic":                     {"stream", "streams"},
 	"mrctl topic create":              {"add", "new"},
 	"mrctl topic list":                {"ls"},

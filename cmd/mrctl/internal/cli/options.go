@@ -99,8 +99,8 @@ func (o *Options) BindFlags(flags *pflag.FlagSet) {
 			"without --tls-ca, the system CAs are used (environment "+cliutil.TLSServerNameEnv+")")
 	o.Login.Bind(flags)
 	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second,
-		"time limit for the command; the produce, consume, backup and restore commands time out only after this "+
-			"long without progress")
+		"time limit for the command; the produce, consume, copy, backup and restore commands time out only after "+
+			"this long without progress")
 	flags.BoolVar(&o.AsGiven, AsGivenFlag, false,
 		"accept input that looks like a mistake, such as a name with typographic quotes")
 	flags.StringVarP(&o.OutputFormat, "output", "o", "text", "output `format`: text or json")

@@ -3,7 +3,6 @@ package flagvalue
 import (
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -47,14 +46,28 @@ func unknownPositionError(flagName, s string) error {
 		"a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago", flagName, s)
 }
 
-// ParsePosition parses the position at which a read starts. Error messages refer to the flag as
-// flagName.
-func ParsePosition(flagName, s string) (client.Position, error) {
-	p, err := parsePosition(flagName, s)
-	if p.Kind == position.Signed && p.Value < 0 {
-		err = unknownPositionError(flagName, s)
+// ParseStartPosition parses the value of --from of a read. The result is never Signed.
+func ParseStartPosition(s string) (position.Position, error) { return parseReadPosition("--from", s) }
+
+// ParseEndPosition parses the value of --to of a read. The result is End, an Offset or a Time.
+func ParseEndPosition(s string) (position.Position, error) {
+	p, err := parseReadPosition("--to", s)
+	if p.Kind == position.Start {
+		err = fmt.Errorf("invalid --to value %q: a read stops before --to, so it would select no record", s)
 	}
-	return ClientPosition(p), err
+	return p, err
+}
+
+func parseReadPosition(flagName, s string) (position.Position, error) {
+	p, err := parsePosition(flagName, s)
+	if p.Kind != position.Signed {
+		return p, err
+	}
+
+	if p.Value < 0 {
+		return p, unknownPositionError(flagName, s)
+	}
+	return position.Position{Kind: position.Offset, Value: p.Value}, nil
 }
 
 // ClientPosition converts a position. It takes a signed number as an offset.
@@ -68,17 +81,4 @@ func ClientPosition(p position.Position) client.Position {
 		return client.Time(time.UnixMilli(p.Value))
 	}
 	return client.Start()
-}
-
-// ParseEndPosition parses the value of --to: an offset, "end" or "latest".
-func ParseEndPosition(s string) (client.Position, error) {
-	if NormalizeReadPosition(s) == "end" {
-		return client.End(), nil
-	}
-
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil || n < 0 {
-		return client.Position{}, fmt.Errorf(`invalid --to value %q: want an offset, "end" or "latest"`, s)
-	}
-	return client.Offset(n), nil
 }

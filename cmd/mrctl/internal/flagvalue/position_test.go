@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/position"
 )
 
 // FuzzParsePosition checks the parsing of "mrctl consume --from" and "--to". A value must either parse
@@ -22,7 +23,7 @@ func FuzzParsePosition(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, s string) {
-		from, errFrom := ParsePosition("--from", s)
+		from, errFrom := ParseStartPosition(s)
 		to, errTo := ParseEndPosition(s)
 		n, errNumber := strconv.ParseInt(s, 10, 64)
 		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
@@ -41,15 +42,12 @@ func FuzzParsePosition(f *testing.F) {
 			checkPosition(t, s, to, errTo, client.Offset(n))
 		case strings.HasPrefix(s, "@") && errTime == nil:
 			checkPosition(t, s, from, errFrom, client.Time(at))
-			if errTo == nil {
-				t.Errorf("ParseEndPosition(%q) accepted a timestamp, want an error", s)
-			}
+			checkPosition(t, s, to, errTo, client.Time(at))
 		case errFrom == nil:
 			// The remaining values that --from accepts are durations, times in other formats, and
 			// numbers with white space.
-			// --to must reject them.
-			if errTo == nil {
-				t.Errorf("ParseEndPosition(%q) accepted a duration or time, want an error", s)
+			if errTo != nil || to.Kind != from.Kind {
+				t.Errorf("ParseEndPosition(%q) = %+v, %v, want the kind of %+v", s, to, errTo, from)
 			}
 		case errTo == nil || !strings.Contains(errFrom.Error(), "--from") || !strings.Contains(errTo.Error(), "--to"):
 			t.Errorf("parsing %q returned %v for --from and %v for --to, want errors that name each flag",
@@ -58,9 +56,9 @@ func FuzzParsePosition(f *testing.F) {
 	})
 }
 
-func checkPosition(t *testing.T, s string, got client.Position, err error, want client.Position) {
+func checkPosition(t *testing.T, s string, got position.Position, err error, want client.Position) {
 	t.Helper()
-	if err != nil || got != want {
+	if err != nil || ClientPosition(got) != want {
 		t.Errorf("parsing position %q = %+v, %v, want %+v", s, got, err, want)
 	}
 }

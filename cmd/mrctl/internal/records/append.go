@@ -4,16 +4,16 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 	"golang.org/x/time/rate"
 
@@ -26,12 +26,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-const (
-	appendLinger = 5 * time.Millisecond
-	// ackOutputFlushInterval is how often "mrctl produce --receipt" flushes its buffered output
-	// while acknowledgments keep arriving.
-	ackOutputFlushInterval = 10 * time.Millisecond
-)
+const appendLinger = 5 * time.Millisecond
 
 const terminalPrompt = "Type one record per line. Press Ctrl-D to finish."
 
@@ -39,6 +34,7 @@ type appendOptions struct {
 	*cli.Options
 	topic            string
 	partition        int
+	keepsPartition   bool // the value of --same-partition
 	key              string
 	keySeparator     string
 	inputFormat      string
@@ -83,6 +79,10 @@ With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. mrctl 
 the text as UTF-8, and strips the byte-order mark and any carriage return at the end of
 a line.
 
+With --input json, each line is a whole record, as "mrctl consume --print json" prints
+it: a key, a value, headers and a timestamp. The text is decoded as with --input text,
+and blank lines are skipped.
+
 Without --partition, a record with a key goes to the partition chosen by the hash of the
 key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_random to
 match). Records without a key are sent in batches, round-robin across the partitions.
@@ -109,6 +109,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 		Example: cli.FormatExamples(
 			"mrctl produce orders < orders.txt",
 			"echo hello | mrctl produce orders",
+			"mrctl produce orders --input json < orders.jsonl",
 			`printf 'user1\thello\n' | mrctl produce orders --key-separator '\t'`,
 			"echo hello | mrctl produce orders --header source=shop --header version=2",
 			"echo | mrctl produce prices --key pear --tombstone",
@@ -139,6 +140,8 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f := cmd.Flags()
 	f.IntVar(&a.partition, "partition", client.AnyPartition,
 		"send all records to this partition instead of choosing one by key")
+	f.BoolVar(&a.keepsPartition, "same-partition", false,
+		"with --input json, send each record to the partition that its line names")
 	f.StringVar(&a.expectedOffsetText, "at", "",
 		"store all of stdin atomically, and only if the first record gets this `offset`")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
@@ -151,11 +154,12 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 		"store an empty value as null, which deletes the record's key from a compacted topic; "+
 			"requires --key or --key-separator")
 	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and without "+
-		"checks; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
+		"checks; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns; "+
+		"\"json\" reads the output of consume --print json")
 	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	cliutil.SizeVar(f, &a.batchBytes, "batch-bytes", 0,
 		"send a batch when it reaches this size (default 256KiB, or 1MB under a backlog)")
-	f.StringVar(&a.compressionName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
+	bindCompressFlag(f, &a.compressionName)
 	f.BoolVar(&a.printAcks, "receipt", false, "print a receipt for each acknowledged batch: "+
 		"its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
 	f.BoolVar(&a.tracingEnabled, "trace", false,
@@ -181,8 +185,8 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--key and --key-separator cannot be used together"))
 	case a.emptyValueIsTombstone && !a.keyFlagGiven && !f.Changed("key-separator"):
 		return cli.UsageError(errors.New("--tombstone requires --key or --key-separator"))
-	case f.Changed("input") && a.inputFormat != inputFormatBytes && a.inputFormat != inputFormatText:
-		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
+	case f.Changed("input") && !slices.Contains(inputFormats, a.inputFormat):
+		return cli.UsageError(fmt.Errorf("--input must be bytes, text or json, not %q", a.inputFormat))
 	case f.Changed("otlp-endpoint") && !a.tracingEnabled:
 		return cli.UsageError(errors.New("--otlp-endpoint requires --trace"))
 	case a.delay < 0 || a.delay > queuecontrol.DelayMax:
@@ -192,16 +196,27 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	}
 
 	var err error
-	a.compression, err = recordbatch.ParseCodec(a.compressionName)
+	a.compression, err = parseCompression(a.compressionName)
 	if err != nil {
-		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q",
-			a.compressionName))
+		return cli.UsageError(err)
 	}
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
 	}
 	return cli.UsageError(cmp.Or(err, a.parseHeaders(cmd.Flags().Changed("delay")),
-		a.validateEncodingFlags(cmd.Flags())))
+		a.validateJSONFlags(cmd.Flags()), a.validateEncodingFlags(cmd.Flags())))
+}
+
+func bindCompressFlag(f *pflag.FlagSet, name *string) {
+	f.StringVar(name, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
+}
+
+func parseCompression(name string) (client.Compression, error) {
+	codec, err := recordbatch.ParseCodec(name)
+	if err != nil {
+		return codec, fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", name)
+	}
+	return codec, nil
 }
 
 func (a *appendOptions) parseHeaders(hasDelay bool) error {
@@ -286,7 +301,7 @@ func (a *appendOptions) addHint(ctx context.Context, c *client.Client, err error
 	}
 
 	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
-		if e.part == rejection.Metadata[topicsetting.PartKey] && !e.isEnabled {
+		if e.part == rejection.Metadata[topicsetting.PartKey] && !e.isEnabled && a.inputFormat != inputFormatJSON {
 			return fmt.Errorf("%w; use --%s", err, e.enableFlag)
 		}
 	}
@@ -308,6 +323,9 @@ func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client,
 		// return the append error without a hint; a failed Describe is not worth reporting.
 		return err
 	}
+	if a.inputFormat == inputFormatJSON {
+		return fmt.Errorf("%w; line %d has no key", err, line)
+	}
 	if a.keySeparator != "" {
 		return fmt.Errorf("%w; line %d has no key: start every line with a key and the separator %q",
 			err, line, a.keySeparator)
@@ -320,7 +338,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	defer cancel()
 
 	p, err := c.NewProducer(open, a.topic, client.ProducerConfig{BatchBytes: a.batchBytes, Linger: appendLinger,
-		DeliveryTimeout: a.Timeout, OnAck: t.handleAck, Compression: a.compression})
+		DeliveryTimeout: a.Timeout, OnAck: t.handleAck, Compression: a.compression,
+		KeepZeroTimestamps: a.inputFormat == inputFormatJSON})
 	if err != nil {
 		return err
 	}
@@ -444,138 +463,13 @@ func (a *appendOptions) appendLines(
 			return appendInterruptedError(ctx)
 		}
 
-		if _, err := p.Append(ctx, a.partition, record); err != nil {
+		if _, err := p.Append(ctx, record.partition, record.Record); err != nil {
 			if ctx.Err() != nil {
 				return appendInterruptedError(ctx)
 			}
 			return fmt.Errorf("line %d: %w", in.lineNumber, err)
 		}
 	}
-}
-
-// ackTracker handles the producer's acknowledgments for "mrctl produce". It counts the acknowledged
-// records, prints the --receipt output and keeps the error to report. The producer calls handleAck
-// from one goroutine.
-type ackTracker struct {
-	options         *appendOptions
-	stderr          io.Writer
-	ackOutputWriter *bufio.Writer
-	cancelAppend    context.CancelCauseFunc
-	startedAt       time.Time
-
-	mu               sync.Mutex
-	ackedRecordCount int
-	err              error
-	lastFlushAt      time.Time
-}
-
-func (t *ackTracker) handleAck(ack client.Ack) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	if ack.TraceID != "" {
-		fmt.Fprintf(t.stderr, "trace %s\n", ack.TraceID)
-	}
-
-	err := ack.Err
-	if err == nil {
-		t.ackedRecordCount += ack.Records
-		if t.options.printAcks {
-			err = t.printReceipt(ack.Receipt)
-		}
-	}
-
-	if err != nil && errorTakesPrecedence(err, t.err) {
-		if errors.Is(t.err, client.UnknownTopic) {
-			err = errors.Join(t.err, err)
-		}
-		t.err = err
-		t.cancelAppend(err)
-	}
-}
-
-// errorTakesPrecedence reports whether err should replace current as the error that the command
-// reports. The first error normally wins, but an OutcomeUnknown error replaces it, because scripts
-// need to know that records may have been stored. Even a deleted topic can be undeleted.
-func errorTakesPrecedence(err, current error) bool {
-	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown)
-}
-
-func (t *ackTracker) printReceipt(r client.Receipt) error {
-	if t.options.OutputFormat == "json" {
-		line, err := json.Marshal(AppendReceipt{
-			r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced, r.Duplicate,
-		})
-		if err != nil {
-			return err
-		}
-		if _, err := t.ackOutputWriter.Write(append(line, '\n')); err != nil {
-			return err
-		}
-	} else if _, err := fmt.Fprintf(t.ackOutputWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count,
-		r.Term, r.Index, r.Fsynced); err != nil {
-		return err
-	}
-
-	if now := time.Now(); now.Sub(t.lastFlushAt) >= ackOutputFlushInterval {
-		t.lastFlushAt = now
-		return t.ackOutputWriter.Flush()
-	}
-	return nil
-}
-
-// AppendReceipt is one JSON line in the output of "mrctl produce --receipt".
-type AppendReceipt struct {
-	Partition       uint32 `json:"partition"`
-	Offset          int64  `json:"offset"`
-	RecordCount     uint32 `json:"count"`
-	Term            uint64 `json:"term"`
-	RaftIndex       uint64 `json:"index"`
-	FsyncedReplicas uint32 `json:"fsynced_replicas"`
-	Duplicate       bool   `json:"duplicate"`
-}
-
-func (t *ackTracker) ackedRecords() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.ackedRecordCount
-}
-
-// finishAndGetError flushes the remaining --receipt output and returns the error to report, if
-// any.
-func (t *ackTracker) finishAndGetError() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.options.printAcks {
-		if err := t.ackOutputWriter.Flush(); t.err == nil {
-			t.err = err
-		}
-	}
-	return t.err
-}
-
-// flushAckOutput writes the buffered output of "mrctl produce --receipt" (one line per acknowledged
-// batch) to stdout.
-func (t *ackTracker) flushAckOutput() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	if !t.options.printAcks {
-		return
-	}
-	if err := t.ackOutputWriter.Flush(); err != nil && t.err == nil {
-		t.err = err
-		t.cancelAppend(err)
-	}
-}
-
-// printProgress flushes the buffered receipts and prints a progress line to stderr.
-func (t *ackTracker) printProgress() {
-	t.flushAckOutput()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n",
-		t.ackedRecordCount, float64(t.ackedRecordCount)/time.Since(t.startedAt).Seconds())
 }
 
 // isTerminal reports whether stdin is a terminal.

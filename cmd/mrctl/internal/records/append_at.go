@@ -123,11 +123,11 @@ func (a *appendOptions) readBatch(in *stdinRecordReader) (records []client.Recor
 		}
 
 		record.Key, record.Value = bytes.Clone(record.Key), bytes.Clone(record.Value)
-		encoded.Add(&record)
+		encoded.Add(&record.Record)
 		if encoded.Len() > recordbatch.InflatedBytesMax {
 			return nil, fmt.Errorf("stdin exceeds the batch size limit of %d bytes at line %d; %s",
 				recordbatch.InflatedBytesMax, in.lineNumber, singleBatchHint)
 		}
-		records = append(records, record)
+		records = append(records, record.Record)
 	}
 }

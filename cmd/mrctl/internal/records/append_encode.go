@@ -125,84 +125,118 @@ func (a *appendOptions) loadEncoders(ctx context.Context) error {
 	return nil
 }
 
-// findSchemas sets a.partsWithSchema. It uses gRPC, because a producer may be unable to reach the
-// registry's port. A failure must not stop the records.
+// findSchemas sets a.partsWithSchema.
 func (a *appendOptions) findSchemas(ctx context.Context, c *client.Client) {
-	if a.inputFormat == inputFormatBytes {
-		return
-	}
-
-	found, err := c.DescribeRegistry(ctx, a.topic)
-	if err != nil {
-		fmt.Fprintf(a.Stderr, "mrctl: warning: cannot check whether the topic has a schema: %v\n", err)
-	}
-	if found.GetHasKeySchema() {
-		a.partsWithSchema = append(a.partsWithSchema, a.keyEncoding.part)
-	}
-	if found.GetHasValueSchema() {
-		a.partsWithSchema = append(a.partsWithSchema, a.valueEncoding.part)
+	isUnchecked := a.inputFormat == inputFormatBytes || a.inputFormat == inputFormatJSON && a.AsGiven
+	if !isUnchecked {
+		a.partsWithSchema = findPartsWithSchema(ctx, c, a.topic, a.Stderr)
 	}
 }
+
+// findPartsWithSchema returns those of "value" and "key" for which the topic has a subject. It uses
+// gRPC, because a producer may be unable to reach the registry's port. A failure must not stop the
+// records.
+func findPartsWithSchema(ctx context.Context, c *client.Client, topic string, stderr io.Writer) (parts []string) {
+	found, err := c.DescribeRegistry(ctx, topic)
+	if err != nil {
+		fmt.Fprintf(stderr, "mrctl: warning: cannot check whether the topic has a schema: %v\n", err)
+	}
+
+	if found.GetHasValueSchema() {
+		parts = append(parts, "value")
+	}
+	if found.GetHasKeySchema() {
+		parts = append(parts, "key")
+	}
+	return parts
+}
+
+// partWithoutSchemaID returns the first of partsWithSchema that lacks a schema ID in r, or "".
+func partWithoutSchemaID(topic string, partsWithSchema []string, r *client.Record) string {
+	for _, part := range partsWithSchema {
+		if slices.Contains(decoding.PlainParts(topic, r.Key, r.Value, r.Headers), part) {
+			return part
+		}
+	}
+	return ""
+}
+
+const storeAnywayHint = "to store such records anyway, add --" + cli.AsGivenFlag
 
 // checkSchemaIDs rejects a key or value that lacks the ID of its schema.
 func (a *appendOptions) checkSchemaIDs(r *client.Record) error {
-	if len(a.partsWithSchema) == 0 {
+	part := partWithoutSchemaID(a.topic, a.partsWithSchema, r)
+	if part == "" {
 		return nil
 	}
 
-	plainParts := decoding.PlainParts(a.topic, r.Key, r.Value, r.Headers)
-	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
-		if slices.Contains(a.partsWithSchema, e.part) && slices.Contains(plainParts, e.part) {
-			return fmt.Errorf("%s; use --%s, %s", decoding.PlainTextWarning(a.topic, e.part), e.enableFlag,
-				storeUnchangedHint)
-		}
+	warning := decoding.PlainTextWarning(a.topic, part)
+	if a.inputFormat == inputFormatJSON {
+		return fmt.Errorf("%s; %s", warning, storeAnywayHint)
 	}
-	return nil
+
+	flag := a.valueEncoding.enableFlag
+	if part == a.keyEncoding.part {
+		flag = a.keyEncoding.enableFlag
+	}
+	return fmt.Errorf("%s; use --%s, %s", warning, flag, storeUnchangedHint)
 }
 
 func (a *appendOptions) newRecordReader(stdin io.Reader, recordBytesMax int) *stdinRecordReader {
-	// JSON is usually larger than its encoded form, whose size the producer checks.
-	if a.valueEncoding.isEnabled {
+	// JSON is usually larger than the record, whose size the producer checks.
+	switch {
+	case a.valueEncoding.isEnabled:
 		recordBytesMax = max(recordBytesMax, bounded.RecordBytesMax)
+	case a.inputFormat == inputFormatJSON:
+		recordBytesMax = jsonLineBytesMax
 	}
 	return newStdinRecordReader(stdin, recordBytesMax, a.inputFormat)
 }
 
+// inputRecord is a record from stdin with its partition, which may be client.AnyPartition.
+type inputRecord struct {
+	client.Record
+	partition int
+}
+
 // nextRecord returns the record of the next line, or io.EOF. The record is valid until the next
 // call.
-func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error) {
+func (a *appendOptions) nextRecord(in *stdinRecordReader) (inputRecord, error) {
 	if in.lineNumber == 0 && a.keySeparator != "" && !a.AsGiven {
 		if err := in.awaitKeySeparator(a.keySeparator); err != nil {
-			return client.Record{}, err
+			return inputRecord{}, err
 		}
 	}
 
+	isJSON := a.inputFormat == inputFormatJSON
 	for {
 		line, err := in.next()
-		if errors.Is(err, errRecordSizeLimit) && !a.valueEncoding.isEnabled {
-			err = fmt.Errorf("%w; to raise the limit, run %s", err,
-				usertext.Command("mrctl topic alter %s --config max.message.bytes=SIZE", a.topic))
+		if errors.Is(err, errRecordSizeLimit) && !a.valueEncoding.isEnabled && !isJSON {
+			err = addSizeLimitHint(err, a.topic)
 		}
 		if err != nil {
-			return client.Record{}, fmt.Errorf("reading stdin: %w", err)
+			return inputRecord{}, fmt.Errorf("reading stdin: %w", err)
 		}
 
-		record := a.recordFromLine(line)
-		if a.valueEncoding.isEnabled && record.Value != nil && len(bytes.Trim(line, " \t\r")) == 0 {
+		if in.lineNumber == 1 && a.inputFormat == "" && isPrintedRecord(line) {
+			fmt.Fprintln(a.Stderr, printedRecordWarning)
+		}
+
+		record := inputRecord{a.recordFromLine(line), a.partition}
+		if (isJSON || a.valueEncoding.isEnabled) && record.Value != nil && len(bytes.Trim(line, " \t\r")) == 0 {
 			continue
 		}
 
-		// "mrctl consume" prints a missing key as an empty one, which is not JSON.
-		if a.keyEncoding.isEnabled && len(record.Key) == 0 {
-			record.Key = nil
+		if isJSON {
+			record, err = a.recordFromJSON(line)
+		} else {
+			err = a.encode(&record.Record)
 		}
-
-		if err := cmp.Or(a.keyEncoding.apply(&record.Key), a.valueEncoding.apply(&record.Value)); err != nil {
-			return client.Record{}, fmt.Errorf("line %d: %w", in.lineNumber, err)
+		if err == nil {
+			err = a.checkSchemaIDs(&record.Record)
 		}
-
-		if err := a.checkSchemaIDs(&record); err != nil {
-			return client.Record{}, fmt.Errorf("line %d: %w", in.lineNumber, err)
+		if err != nil {
+			return inputRecord{}, fmt.Errorf("line %d: %w", in.lineNumber, err)
 		}
 
 		if record.Key == nil {
@@ -210,6 +244,20 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 		}
 		return record, nil
 	}
+}
+
+func addSizeLimitHint(err error, topic string) error {
+	return fmt.Errorf("%w; to raise the limit, run %s", err,
+		usertext.Command("mrctl topic alter %s --config max.message.bytes=SIZE", topic))
+}
+
+// encode applies --encode and --encode-key.
+func (a *appendOptions) encode(r *client.Record) error {
+	// "mrctl consume" prints a missing key as an empty one, which is not JSON.
+	if a.keyEncoding.isEnabled && len(r.Key) == 0 {
+		r.Key = nil
+	}
+	return cmp.Or(a.keyEncoding.apply(&r.Key), a.valueEncoding.apply(&r.Value))
 }
 
 func (a *appendOptions) recordFromLine(line []byte) client.Record {

@@ -27,6 +27,25 @@ var printFuncByFieldName = map[string]fieldPrintFunc{
 	"timestamp": func(out *bufio.Writer, _ uint32, r *client.Record) { writeInt(out, r.TimestampMillis) },
 	"key":       func(out *bufio.Writer, _ uint32, r *client.Record) { _, _ = out.Write(r.Key) },
 	"value":     func(out *bufio.Writer, _ uint32, r *client.Record) { _, _ = out.Write(r.Value) },
+	"headers":   writeHeaders,
+}
+
+const printFieldNames = "partition, offset, timestamp, key, headers and value"
+
+// writeHeaders prints NAME=VALUE for each header, separated by commas. A header with a null value
+// has only its name. Write errors are ignored as in printFuncByFieldName.
+func writeHeaders(out *bufio.Writer, _ uint32, r *client.Record) {
+	for i, h := range r.Headers {
+		if i > 0 {
+			_ = out.WriteByte(',')
+		}
+
+		_, _ = out.WriteString(h.Key)
+		if h.Value != nil {
+			_ = out.WriteByte('=')
+			_, _ = out.Write(h.Value)
+		}
+	}
 }
 
 func writeInt(out *bufio.Writer, n int64) {
@@ -45,9 +64,8 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 	for name := range strings.SplitSeq(format, ",") {
 		w, ok := printFuncByFieldName[name]
 		if !ok {
-			return nil, fmt.Errorf(
-				"--print must be json or a comma-separated list of partition, offset, timestamp, "+
-					"key and value, not %q", format)
+			return nil, fmt.Errorf("--print must be json or a comma-separated list of %s, not %q",
+				printFieldNames, format)
 		}
 		writers = append(writers, w)
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -91,6 +92,7 @@ func FuzzPrintRecord(f *testing.F) {
 	f.Add("value", []byte("v"), []byte("k"), "h", []byte("x"), int64(7))
 	f.Add("offset,key,value", []byte{0xff, '\n'}, []byte("a\"\\\u2028"), "\xff", []byte{}, int64(-1))
 	f.Add("json", []byte{}, []byte("ü\x00"), "", []byte{0xed, 0xa0, 0x80}, int64(1)<<62)
+	f.Add("headers,key", []byte{}, []byte{}, "a\tb", []byte("\t"), int64(3))
 	f.Add("partition,timestamp,,value", []byte{}, []byte{}, "", []byte{}, int64(0))
 	f.Fuzz(func(t *testing.T, format string, value, key []byte, header string, headerValue []byte, number int64) {
 		r := client.Record{
@@ -108,13 +110,21 @@ func FuzzPrintRecord(f *testing.F) {
 
 		if write, err := parsePrintFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") +
-				bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
+				bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value") +
+				strings.Count(header+string(headerValue), "\t")*strings.Count(format, "headers")
 			if line := printRecord(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
 				t.Errorf("--print %s printed %q, want one tab between fields", format, line)
 			}
 		}
 
-		checkJSONMatchesRecord(t, &r, printRecord(t, writeJSON, &r))
+		line := printRecord(t, writeJSON, &r)
+		checkJSONMatchesRecord(t, &r, line)
+
+		parsed, err := parseJSONRecord(line)
+		parsed.Offset = r.Offset
+		if err != nil || parsed.partition != 3 || !reflect.DeepEqual(parsed.Record, r) {
+			t.Errorf("parseJSONRecord(%s) = %+v, %v, want %+v in partition 3", line, parsed, err, r)
+		}
 	})
 }
 

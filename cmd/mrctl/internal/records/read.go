@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -14,11 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/recordfilter"
+	"github.com/multiraftd/multiraftd/internal/async"
+	"github.com/multiraftd/multiraftd/internal/position"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry/decoding"
-	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 const (
@@ -34,24 +32,19 @@ const (
 
 type readOptions struct {
 	*cli.Options
-	topic                    string
-	partition                int64
-	fromPosition, toPosition string
-	maxRecords               int64
-	follow                   bool
-	readUncommitted          bool
-	printFormat              string
-	consumerGroup            string
-	preferredRack            string
-	shouldDecode             bool
-	isTyped                  bool
-	registryURL              string
-	filterText               string
+	selection
+	maxRecords      int64
+	follow          bool
+	readUncommitted bool
+	printFormat     string
+	consumerGroup   string
+	preferredRack   string
+	shouldDecode    bool
+	isTyped         bool
 
 	readConfig  client.ReadConfig
 	writeRecord recordPrintFunc
-	filter      *recordfilter.Filter // nil without --filter
-	selector    *recordSelector
+	selector    *recordSelector // nil without --filter
 }
 
 const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
@@ -67,6 +60,8 @@ value of every record, one partition after another, and exits at the end of the 
 
 If a partition has not reached the --from offset yet, mrctl skips that partition. With
 --follow, mrctl waits for the partition to reach the offset.
+
+--to takes the same values, except start. mrctl stops just before that position.
 
 On a compacted topic, offsets have gaps, and the end can move up so that no key is
 missed. Only --print json distinguishes a tombstone (null) from an empty value.
@@ -101,6 +96,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 			"mrctl consume orders",
 			"mrctl consume orders --from latest --follow",
 			"mrctl consume orders --partition 2 --from 1200 --max 10",
+			"mrctl consume orders --from 2h --to 1h --print key,headers,value",
 			"mrctl consume orders --group billing --print offset,key,value",
 			"mrctl consume orders --rack eu-1a --follow",
 			"mrctl consume orders --decode",
@@ -117,12 +113,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	}
 
 	f := cmd.Flags()
-	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
-	f.StringVar(&r.fromPosition, "from", "start",
-		"`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m "+
-			"for 15 minutes ago")
-	f.StringVar(&r.toPosition, "to", "end", "stop reading before this `offset`; "+
-		"\"end\" or \"latest\" means each partition's end offset when the command starts")
+	r.selection.bindFlags(f)
 	f.Int64Var(&r.maxRecords, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
 	f.BoolVar(&r.readUncommitted, "uncommitted", false,
@@ -132,12 +123,10 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&r.preferredRack, "rack", "",
 		"prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
 	f.StringVar(&r.printFormat, "print", "value",
-		"record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
+		"record `fields` to print: json, or a comma-separated list of "+printFieldNames)
 	f.BoolVar(&r.shouldDecode, "decode", false, "print keys and values as JSON, using the schema registry")
 	f.BoolVar(&r.isTyped, "typed", false, "with --decode, print Avro times of day as text and Confluent's "+
 		"Protobuf decimals as numbers, and name the branch of an ambiguous Avro union")
-	f.StringVar(&r.filterText, "filter", "", "print only the records that satisfy this jq `condition`")
-	registryclient.BindFlag(f, &r.registryURL)
 	return cmd
 }
 
@@ -147,8 +136,8 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	}
 
 	f := cmd.Flags()
-	if f.Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
-		return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+	if err := r.selection.parse(f); err != nil {
+		return cli.UsageError(err)
 	}
 	if r.follow && f.Changed("to") {
 		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
@@ -163,69 +152,37 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--max must not be negative"))
 	}
 
-	r.fromPosition = flagvalue.NormalizeReadPosition(r.fromPosition)
-	r.toPosition = flagvalue.NormalizeReadPosition(r.toPosition)
-	from, err := flagvalue.ParsePosition("--from", r.fromPosition)
-	if err != nil {
-		return cli.UsageError(err)
-	}
-
-	to, err := flagvalue.ParseEndPosition(r.toPosition)
-	if err != nil {
-		return cli.UsageError(err)
-	}
 	if r.OutputFormat == "json" && !f.Changed("print") {
 		r.printFormat = "json"
 	}
 
 	r.readConfig = client.ReadConfig{
-		From:         from,
-		To:           to,
+		From:         flagvalue.ClientPosition(r.from),
+		To:           flagvalue.ClientPosition(r.to),
 		Follow:       r.follow,
 		RetryTimeout: r.Timeout,
 		Uncommitted:  r.readUncommitted,
 	}
 
+	var err error
 	r.writeRecord, err = parsePrintFormat(r.printFormat)
 	if err != nil {
 		return cli.UsageError(err)
-	}
-
-	if f.Changed("filter") {
-		if r.filter, err = recordfilter.Parse(r.filterText); err != nil {
-			return cli.UsageError(err)
-		}
 	}
 	return r.validateConsumerGroupFlags(cmd)
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
-	// A filter needs the registry only if a record has a schema.
-	var opened *registryclient.Client
-	openRegistry := sync.OnceValues(func() (_ *registryclient.Client, err error) {
-		opened, err = registryclient.Open(cmd.Context(), r.Options, r.registryURL)
-		return opened, err
-	})
-	defer func() {
-		if opened != nil {
-			opened.Close()
-		}
-	}()
+	registry := &lazyRegistry{options: r.Options, url: r.registryURL}
+	defer registry.close()
 
 	if r.filter != nil {
-		r.selector = newRecordSelector(r.filter, func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed,
-			error) {
-			schemas, err := openRegistry()
-			if err != nil {
-				return nil, err
-			}
-			return schemas.Parsed(ctx, ref)
-		}, r.topic, r.Stderr)
+		r.selector = newRecordSelector(r.filter, registry.lookup, r.topic, r.Stderr)
 		defer r.selector.printSummary()
 	}
 
 	if r.shouldDecode {
-		schemas, err := openRegistry()
+		schemas, err := registry.open(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -287,7 +244,10 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 	if r.follow && len(readers) > 1 {
 		return r.followPartitions(ctx, readers, out, left)
 	}
-	return r.printInOrder(ctx, readers, out, left)
+	return readInOrder(ctx, readers, func(ctx context.Context, i int) (isDone bool, err error) {
+		left, err = r.printPartition(ctx, readers[i], out, left)
+		return left == 0, err
+	})
 }
 
 func closeReaders(readers []*partitionReader) {
@@ -305,43 +265,53 @@ func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]*par
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 
-	var partitions []uint32 // empty means all partitions
-	if r.partition >= 0 {
-		partitions = []uint32{uint32(r.partition)}
-	}
-
-	desc, err := c.Describe(opening, r.topic, r.needsEndOffsets(), partitions...)
+	desc, err := c.Describe(opening, r.topic, r.needsEndOffsets(), r.partitions()...)
 	if err != nil {
 		return nil, err
 	}
 
-	from := r.explicitStartOffset()
+	configs := r.buildReadConfigs(desc)
+	if r.to.Kind == position.Time {
+		if err := stopAtTime(ctx, c, desc, configs); err != nil {
+			return nil, err
+		}
+	}
+
 	var readers []*partitionReader
-	for _, cfg := range r.buildReadConfigs(desc) {
-		reader, err := c.NewReaderOf(desc, cfg)
+	for _, cfg := range configs {
+		reader, err := newPartitionReader(c, desc, cfg)
 		if err != nil {
 			return readers, err
 		}
-		r.skipRetentionGaps(reader, cfg)
-		readers = append(readers, &partitionReader{
-			Reader: reader, partition: cfg.Partition, minOffset: from,
-			reopen: func() (*client.Reader, error) { return c.NewReaderOf(desc, cfg) },
-		})
+
+		reader.minOffset = r.explicitStartOffset()
+		r.skipRetentionGaps(reader.Reader, cfg)
+		readers = append(readers, reader)
 	}
 
 	return readers, nil
 }
 
-// explicitStartOffset returns the offset given in --from, or 0 if --from is not an offset.
-func (r *readOptions) explicitStartOffset() int64 {
-	from, err := strconv.ParseInt(r.fromPosition, 10, 64)
-	if err != nil {
-		return 0
-	}
-	return from
+// stopAtTime replaces the time in each To with its offset, because a reader stops only at an offset.
+func stopAtTime(
+	ctx context.Context, c *client.Client, desc *multiraftv1.DescribeResponse, configs []client.ReadConfig,
+) error {
+	return async.Try(ctx, concurrentLookupsMax, len(configs), func(ctx context.Context, i int) error {
+		offset, err := lookUpOffset(ctx, c, desc, configs[i], configs[i].To)
+		configs[i].To = client.Offset(offset)
+		return err
+	})
 }
 
-func (r *readOptions) stopsAtEnd() bool { return !r.follow && r.toPosition == "end" }
+// explicitStartOffset returns the offset given in --from, or 0 if --from is not an offset.
+func (r *readOptions) explicitStartOffset() int64 {
+	if r.from.Kind != position.Offset {
+		return 0
+	}
+	return r.from.Value
+}
+
+func (r *readOptions) stopsAtEnd() bool { return !r.follow && r.to.Kind == position.End }
 
 // needsEndOffsets reports whether buildReadConfigs needs the current end offsets. The only reader of a
 // command finds its own end.
@@ -364,7 +334,7 @@ func (r *readOptions) buildReadConfigs(desc *multiraftv1.DescribeResponse) []cli
 	for _, p := range desc.GetPartitions() {
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
-		if r.stopsAtEnd() && end >= 0 && r.fromPosition != "end" {
+		if r.stopsAtEnd() && end >= 0 && r.from.Kind != position.End {
 			cfg.To = client.Offset(p.CommittedEnd())
 			cfg.EndMayMove = true
 			if r.readUncommitted {
@@ -407,11 +377,14 @@ func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadCo
 	reader.SkipTruncated(func(first, next int64) {
 		first = max(first, from)
 		if first < next {
-			fmt.Fprintf(r.Stderr,
-				"%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n",
-				r.topic, cfg.Partition, first, next-1, next)
+			warnOfRetentionGap(r.Stderr, r.topic, cfg.Partition, first, next)
 		}
 	})
+}
+
+func warnOfRetentionGap(stderr io.Writer, topic string, partition uint32, first, next int64) {
+	fmt.Fprintf(stderr, "%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n",
+		topic, partition, first, next-1, next)
 }
 
 // printPartition prints records of one partition. remaining is how many more records --max allows,

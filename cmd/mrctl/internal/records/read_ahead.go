@@ -1,13 +1,13 @@
 package records
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"io"
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const (
@@ -30,6 +30,17 @@ type partitionReader struct {
 	isLoaded  bool
 	loaded    []client.Record
 	readBytes int
+}
+
+func newPartitionReader(
+	c *client.Client, desc *multiraftv1.DescribeResponse, cfg client.ReadConfig,
+) (*partitionReader, error) {
+	open := func() (*client.Reader, error) { return c.NewReaderOf(desc, cfg) }
+	reader, err := open()
+	if err != nil {
+		return nil, err
+	}
+	return &partitionReader{Reader: reader, partition: cfg.Partition, reopen: open}, nil
 }
 
 // Next is like client.Reader.Next.
@@ -89,13 +100,13 @@ func loadIfSmall(ctx context.Context, open func() (*client.Reader, error)) (reco
 	return nil, false
 }
 
-// printInOrder prints one partition after another.
+// readInOrder calls read with the index of one reader after another, until read fails or is done.
 //
 // While the partitions are small, it loads more and more of the next ones, which hides their round
 // trips. After a large one it loads none, because the beginning of a large partition is read twice.
-func (r *readOptions) printInOrder(
-	ctx context.Context, readers []*partitionReader, out *bufio.Writer, remaining int64,
-) (err error) {
+func readInOrder(
+	ctx context.Context, readers []*partitionReader, read func(ctx context.Context, i int) (isDone bool, err error),
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var reads sync.WaitGroup
 	defer reads.Wait() // the reads must end before the caller closes the readers
@@ -107,8 +118,8 @@ func (r *readOptions) printInOrder(
 			readers[opened].startLoad(ctx, &reads)
 		}
 
-		remaining, err = r.printPartition(ctx, pr, out, remaining)
-		if err != nil || remaining == 0 {
+		isDone, err := read(ctx, i)
+		if err != nil || isDone {
 			return err
 		}
 

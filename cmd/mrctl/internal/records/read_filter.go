@@ -8,11 +8,44 @@ import (
 	"io"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
-// recordSelector applies "mrctl consume --filter".
+// lazyRegistry connects to the schema registry on first use, because a filter needs the registry
+// only if a record has a schema. It is not safe for concurrent use.
+type lazyRegistry struct {
+	options *cli.Options
+	url     string
+	client  *registryclient.Client
+	err     error
+}
+
+func (l *lazyRegistry) open(ctx context.Context) (*registryclient.Client, error) {
+	if l.client == nil && l.err == nil {
+		l.client, l.err = registryclient.Open(ctx, l.options, l.url)
+	}
+	return l.client, l.err
+}
+
+func (l *lazyRegistry) lookup(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
+	schemas, err := l.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return schemas.Parsed(ctx, ref)
+}
+
+func (l *lazyRegistry) close() {
+	if l.client != nil {
+		l.client.Close()
+	}
+}
+
+// recordSelector applies --filter.
 type recordSelector struct {
 	filter  *recordfilter.Filter
 	decoder *decoding.Decoder

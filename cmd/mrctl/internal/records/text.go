@@ -18,7 +18,10 @@ import (
 const (
 	inputFormatBytes = "bytes"
 	inputFormatText  = "text"
+	inputFormatJSON  = "json"
 )
+
+var inputFormats = []string{inputFormatBytes, inputFormatText, inputFormatJSON}
 
 // Byte-order marks (BOMs), which some editors and Windows tools write at the start of a text file.
 var (
@@ -80,13 +83,13 @@ func (r *utf8DecodingReader) validateAndTrimLine(line []byte) ([]byte, error) {
 // stdinRecordReader reads stdin as one record per line, decoded as --input specifies.
 type stdinRecordReader struct {
 	*lineReader
-	textDecoder *utf8DecodingReader // nil except with --input text
+	textDecoder *utf8DecodingReader // nil except with --input text or json
 	inputFormat string
 }
 
 func newStdinRecordReader(stdin io.Reader, lineBytesMax int, inputFormat string) *stdinRecordReader {
 	s := &stdinRecordReader{inputFormat: inputFormat}
-	if inputFormat == inputFormatText {
+	if inputFormat == inputFormatText || inputFormat == inputFormatJSON {
 		s.textDecoder = &utf8DecodingReader{rawInput: bufio.NewReader(stdin)}
 		stdin = s.textDecoder
 	}
@@ -111,7 +114,10 @@ func (s *stdinRecordReader) next() ([]byte, error) {
 
 	// Input with CR-only line endings is a single line. In a later line, a CR is content.
 	if err == nil && isFirst && hasStrayCarriageReturn(line) && utf8.Valid(line) {
-		err = fmt.Errorf("%s, %s", strayCarriageReturnHint, storeUnchangedHint)
+		err = errors.New(strayCarriageReturnHint)
+		if s.inputFormat != inputFormatJSON {
+			err = fmt.Errorf("%w, %s", err, storeUnchangedHint)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("line %d: %w", s.lineNumber, err)
