@@ -122,6 +122,7 @@ const (
 	ConsumerNotCommitting        = "consumer-not-committing"
 	ConsumerNotFetching          = "consumer-not-fetching"
 	ConsumerSlow                 = "consumer-slow"
+	ConsumerThrottled            = "consumer-throttled"
 	OffsetsTopicStale            = "offsets-topic-stale"
 	TransactionOpenTooLong       = "transaction-open-too-long"
 )

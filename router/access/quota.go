@@ -197,7 +197,7 @@ func (q *Quotas) Owed(ctx context.Context, use Use) (wait time.Duration) {
 // quota fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
 	_, rate := q.callerRate(ctx, use)
-	if share := rate / float64(time.Second/burstAllowance); rate > 0 && share < float64(bytes) {
+	if share := rate / float64(time.Second/BurstAllowance); rate > 0 && share < float64(bytes) {
 		return int(share)
 	}
 	return bytes

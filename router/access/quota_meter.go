@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// burstAllowance limits how much of a byte rate an idle client can save up. The saved quota lets
+	// BurstAllowance limits how much of a byte rate an idle client can save up. The saved quota lets
 	// a client send its next request slightly late without losing throughput.
-	burstAllowance = 200 * time.Millisecond
+	BurstAllowance = 200 * time.Millisecond
 	// requestBurstAllowance covers the burst of requests with which an application starts.
 	requestBurstAllowance = 2 * time.Second
 	// mutationBurstAllowance is the default of Kafka.
@@ -95,7 +95,7 @@ type usageMeter struct {
 // idleBefore returns the throttledUntil time of a meter that has saved up its whole burst.
 func (m *usageMeter) idleBefore(now time.Time) time.Time {
 	return now.Add(-[useCount]time.Duration{
-		burstAllowance, burstAllowance, requestBurstAllowance, mutationBurstAllowance,
+		BurstAllowance, BurstAllowance, requestBurstAllowance, mutationBurstAllowance,
 	}[m.use])
 }
 

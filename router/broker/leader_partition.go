@@ -296,5 +296,8 @@ func (l *LeaderPartition) FetchedInSession(
 // Fetcher identifies a consumer that fetches records.
 type Fetcher = lag.Fetcher
 
+// Throttling tracks the waits of a Fetcher for its quotas.
+type Throttling = lag.Throttling
+
 // SessionActivity holds the time of the latest request in a fetch session.
 type SessionActivity = lag.SessionActivity

@@ -86,6 +86,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		acceptsOffsetGaps:        req.GetTakesGaps(),
 		wantsAppendTimes:         req.GetLogTimes(),
 		memberID:                 req.GetMemberId(),
+		throttling:               new(lag.Throttling),
 		isReadCommitted:          !req.GetUncommitted(),
 	}
 
@@ -406,6 +407,8 @@ func (r *readCursor) awaitReadQuota() error {
 	if err != nil || wait == 0 {
 		return err
 	}
+
+	r.throttling.Record(time.Now(), wait)
 	if err = r.sink.Flush(); err == nil {
 		err = r.reader.deps.CallTracker.Sleep(r.ctx, wait)
 	}
@@ -465,7 +468,8 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 // monitoring. The recorded position includes responses that the member has not received yet.
 func (r *readCursor) recordFetchPosition() {
 	if r.memberID != "" {
-		lag.RecordFetch(r.replica, r.reader.deps.Config.Tracer, lag.Fetcher{Member: r.memberID}, nil, r.nextOffset)
+		fetcher := lag.Fetcher{Member: r.memberID, Throttling: r.throttling}
+		lag.RecordFetch(r.replica, r.reader.deps.Config.Tracer, fetcher, nil, r.nextOffset)
 	}
 }
 

@@ -88,7 +88,8 @@ type conn struct {
 	// idle is true if the client has sent no request recently. The goroutine that writes responses
 	// then exits once pendingRequests is empty.
 	idle        bool
-	pausedUntil time.Time // no request is read before this time, to enforce the fetch and request quotas
+	pausedUntil time.Time          // no request is read before this time, to enforce the fetch and request quotas
+	throttling  *broker.Throttling // a pointer, because replicas refer to it after the connection has closed
 }
 
 // pendingRequest is a request that has started and is waiting for its response.
@@ -113,6 +114,7 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 		id:          l.server.lastConnID.Add(1),
 		remoteAddr:  c.RemoteAddr().String(),
 		listener:    l,
+		throttling:  new(broker.Throttling),
 		authSession: authSession{server: l.server, security: l.security, usesTLS: encrypted, caller: callerFromConn(c)},
 	}
 

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/node"
@@ -75,6 +77,54 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 			return nil
 		})
 		checkLagMetrics(c, stored)
+	})
+}
+
+// Both consumers have a quota, but only the one that does no work uses all of it.
+func TestConsumerLagNamesQuotaOnlyIfItLimits(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.LagInterval = time.Second })
+		c.createTopic("t", 1)
+		c.awaitCoordinators()
+
+		producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for range 1000 {
+			must(t, producer.ProduceSync(c.ctx, kgo.SliceRecord(make([]byte, 1000))).FirstErr())
+		}
+
+		var work sync.WaitGroup
+		ctx, stop := context.WithCancel(c.ctx)
+		t.Cleanup(func() {
+			stop()
+			work.Wait()
+		})
+
+		for name, bytesPerSecond := range map[string]float64{"well": 2000, "slow": 30_000} { // order does not matter
+			results, err := kadm.NewClient(producer).AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
+				Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &name}},
+				Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: bytesPerSecond}},
+			}})
+			must(t, err)
+			must(t, results[0].Err)
+			work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
+		}
+
+		describe := func(group string) string {
+			d, err := c.goClient.DescribeConsumerGroup(c.ctx, group)
+			if err != nil || len(d.GetNotes()) == 0 {
+				return fmt.Sprint(err)
+			}
+			return d.GetNotes()[0].GetWhat()
+		}
+
+		testkit.Eventually(t, "the quota is diagnosed", func() bool {
+			return strings.HasSuffix(describe("well"), "is throttled by a quota")
+		}, testkit.WaitTimeout(time.Minute))
+		if got := describe("slow"); !strings.HasSuffix(got, "is too slow") {
+			t.Errorf("the note for a consumer that uses a third of its quota is %q, want that it is too slow", got)
+		}
 	})
 }
 

@@ -22,7 +22,10 @@ func (c *conn) pauseReading(wait time.Duration) time.Time {
 		return time.Time{}
 	}
 
-	until := time.Now().Add(min(wait, access.ThrottleWaitMax))
+	now, pause := time.Now(), min(wait, access.ThrottleWaitMax)
+	c.throttling.Record(now, pause)
+
+	until := now.Add(pause)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

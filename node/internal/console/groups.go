@@ -125,6 +125,7 @@ var lagCauseTexts = map[multiraftv1.LagCause]string{
 
 	multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION: "an open transaction holds back records",
 	multiraftv1.LagCause_LAG_CAUSE_PAUSED:           "the consumer has paused this topic",
+	multiraftv1.LagCause_LAG_CAUSE_THROTTLED:        "a quota limits how fast the consumer reads",
 }
 
 // consumerGroupStateNames holds the display name of each consumer group state.

@@ -112,6 +112,8 @@ const (
 	// The member works on other topics, and the group has never committed in this one, as with a
 	// changelog. The lag is reported as 0.
 	LagCause_LAG_CAUSE_PAUSED LagCause = 7
+	// A quota of the member's user or client ID limits how fast it reads.
+	LagCause_LAG_CAUSE_THROTTLED LagCause = 8
 )
 
 // Enum value maps for LagCause.
@@ -125,6 +127,7 @@ var (
 		5: "LAG_CAUSE_UNSETTLED",
 		6: "LAG_CAUSE_OPEN_TRANSACTION",
 		7: "LAG_CAUSE_PAUSED",
+		8: "LAG_CAUSE_THROTTLED",
 	}
 	LagCause_value = map[string]int32{
 		"LAG_CAUSE_UNSPECIFIED":      0,
@@ -135,6 +138,7 @@ var (
 		"LAG_CAUSE_UNSETTLED":        5,
 		"LAG_CAUSE_OPEN_TRANSACTION": 6,
 		"LAG_CAUSE_PAUSED":           7,
+		"LAG_CAUSE_THROTTLED":        8,
 	}
 )
 
@@ -724,8 +728,8 @@ type ConsumerPosition struct {
 	LagMs *int64 `protobuf:"varint,22,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
 	// Cause of the lag.
 	Cause LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
-	// With LAG_CAUSE_SLOW, the estimated time until the member catches up at current rates, in
-	// milliseconds. Absent if the member is not catching up.
+	// With LAG_CAUSE_SLOW or LAG_CAUSE_THROTTLED, the estimated time until the member catches up in all
+	// its partitions at current rates, in milliseconds. Absent unless its total lag is shrinking.
 	CatchesUpMs *int64 `protobuf:"varint,24,opt,name=catches_up_ms,json=catchesUpMs,proto3,oneof" json:"catches_up_ms,omitempty"`
 	// Offset after the last record, including the records of open transactions. An older coordinator
 	// omits this field and the next two.
@@ -1418,8 +1422,10 @@ type LagAnswer struct {
 	// Log append time of the first record that is held back, in Unix milliseconds. Set only if that
 	// record is the consumer group's next one.
 	HeldBackTimeMs int64 `protobuf:"varint,7,opt,name=held_back_time_ms,json=heldBackTimeMs,proto3" json:"held_back_time_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if a quota on this node has recently limited the rate of the member's fetches.
+	Throttled     bool `protobuf:"varint,8,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LagAnswer) Reset() {
@@ -1499,6 +1505,13 @@ func (x *LagAnswer) GetHeldBackTimeMs() int64 {
 		return x.HeldBackTimeMs
 	}
 	return 0
+}
+
+func (x *LagAnswer) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
 }
 
 // MeasureLagResponse contains lag data for the requested partitions.
@@ -1933,7 +1946,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"_committedB\b\n" +
 	"\x06_timed\"L\n" +
 	"\x11MeasureLagRequest\x127\n" +
-	"\tquestions\x18\x01 \x03(\v2\x19.multiraft.v1.LagQuestionR\tquestions\"\xf0\x01\n" +
+	"\tquestions\x18\x01 \x03(\v2\x19.multiraft.v1.LagQuestionR\tquestions\"\x8e\x02\n" +
 	"\tLagAnswer\x12\x15\n" +
 	"\x03end\x18\x01 \x01(\x03H\x00R\x03end\x88\x01\x01\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x03R\x04next\x12\x17\n" +
@@ -1941,7 +1954,8 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\afetched\x18\x04 \x01(\x03H\x01R\afetched\x88\x01\x01\x12$\n" +
 	"\x0efetched_ms_ago\x18\x05 \x01(\x03R\ffetchedMsAgo\x12\x1b\n" +
 	"\theld_back\x18\x06 \x01(\x03R\bheldBack\x12)\n" +
-	"\x11held_back_time_ms\x18\a \x01(\x03R\x0eheldBackTimeMsB\x06\n" +
+	"\x11held_back_time_ms\x18\a \x01(\x03R\x0eheldBackTimeMs\x12\x1c\n" +
+	"\tthrottled\x18\b \x01(\bR\tthrottledB\x06\n" +
 	"\x04_endB\n" +
 	"\n" +
 	"\b_fetched\"^\n" +
@@ -1975,7 +1989,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"(CONSUMER_GROUP_STATE_PREPARING_REBALANCE\x10\x02\x12-\n" +
 	")CONSUMER_GROUP_STATE_COMPLETING_REBALANCE\x10\x03\x12\x1f\n" +
 	"\x1bCONSUMER_GROUP_STATE_STABLE\x10\x04\x12$\n" +
-	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xdb\x01\n" +
+	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xf4\x01\n" +
 	"\bLagCause\x12\x19\n" +
 	"\x15LAG_CAUSE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13LAG_CAUSE_NO_MEMBER\x10\x01\x12\x1a\n" +
@@ -1984,7 +1998,8 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x0eLAG_CAUSE_SLOW\x10\x04\x12\x17\n" +
 	"\x13LAG_CAUSE_UNSETTLED\x10\x05\x12\x1e\n" +
 	"\x1aLAG_CAUSE_OPEN_TRANSACTION\x10\x06\x12\x14\n" +
-	"\x10LAG_CAUSE_PAUSED\x10\a2\xe9\x04\n" +
+	"\x10LAG_CAUSE_PAUSED\x10\a\x12\x17\n" +
+	"\x13LAG_CAUSE_THROTTLED\x10\b2\xe9\x04\n" +
 	"\x0fConsumerService\x12g\n" +
 	"\x12ListConsumerGroups\x12'.multiraft.v1.ListConsumerGroupsRequest\x1a(.multiraft.v1.ListConsumerGroupsResponse\x12p\n" +
 	"\x15DescribeConsumerGroup\x12*.multiraft.v1.DescribeConsumerGroupRequest\x1a+.multiraft.v1.DescribeConsumerGroupResponse\x12X\n" +

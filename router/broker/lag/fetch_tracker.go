@@ -24,6 +24,8 @@ type Fetcher struct {
 	// Conn is the connection's remote address. It separates the positions of consumers that have
 	// the same client ID and host.
 	Conn string
+	// Throttling belongs to the connection or stream, and is no part of the identity. It may be nil.
+	Throttling *Throttling
 }
 
 // SessionActivity holds the time of the latest request in a Kafka fetch session. Each request
@@ -75,13 +77,15 @@ func (f *fetchTracker) recordFetch(
 	for i := range f.positions {
 		pos := &f.positions[i]
 		// Compare fetcher.Conn first for speed, because that field differs most often.
-		if pos.fetcher.Conn != fetcher.Conn || pos.fetcher != fetcher {
+		if pos.fetcher.Conn != fetcher.Conn || pos.fetcher.Member != fetcher.Member ||
+			pos.fetcher.Client != fetcher.Client || pos.fetcher.Host != fetcher.Host {
 			continue
 		}
 		if from < pos.latestFetchOffset { // the consumer has seeked backward
 			pos.initialFetchOffset = from
 		}
 
+		pos.fetcher.Throttling = fetcher.Throttling
 		pos.latestFetchOffset = from
 		pos.fetchedAt = now
 		pos.session = session
@@ -142,8 +146,8 @@ func (f *fetchTracker) expireStalePositions(now time.Time) {
 }
 
 // lookup returns the fetch position of a consumer group member. If the member has several
-// connections, the result has their lowest initialFetchOffset and the offset and time of their most
-// recent fetch.
+// connections, the result has their lowest initialFetchOffset and the offset, time and throttling of
+// their most recent fetch.
 func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPosition, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,7 +165,7 @@ func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPositi
 		found.initialFetchOffset = min(found.initialFetchOffset, pos.initialFetchOffset)
 		if pos.fetchedAt.After(found.fetchedAt) {
 			found.latestFetchOffset = pos.latestFetchOffset
-			found.fetchedAt = pos.fetchedAt
+			found.fetchedAt, found.fetcher = pos.fetchedAt, pos.fetcher
 		}
 	}
 

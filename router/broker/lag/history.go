@@ -86,41 +86,33 @@ func (h *lagHistory) isFirstCommit(p lagSample) bool {
 	return len(h.samples) > 0 && h.samples[0].committedOffset < 0 && p.committedOffset >= 0
 }
 
-// lagDiagnosis is the likely cause of a consumer group's lag.
-type lagDiagnosis struct {
-	cause       multiraftv1.LagCause
-	catchUpTime time.Duration // time until a slow consumer catches up; 0 means never
-}
-
 // diagnose returns the likely cause of the lag of the member that is assigned the partition.
 // sinceLastFetch is negative if that member has not fetched recently.
-func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) lagDiagnosis {
+func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) multiraftv1.LagCause {
 	stallTime := stallThresholdIntervals * interval
 	if now.timeLag < acceptableLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) ||
 		now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
-		return lagDiagnosis{}
+		return multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED
 	}
 
-	sinceCommit, longestGap := h.commitIntervals(now)
-	// window is how long a consumer may go without a commit before it counts as stalled. It is
-	// longer for a consumer that commits rarely, such as once a minute.
-	window := max(stallTime, 2*longestGap)
+	sinceCommit, window := h.commitWindow(now, interval)
 	switch {
 	case sinceCommit >= window && sinceLastFetch >= 0 && sinceLastFetch < stallTime:
-		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING}
+		return multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING
 	case sinceCommit >= window:
-		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING}
+		return multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING
 	case h.minLag(now, window) < acceptableLagIntervalsMax*interval:
 		// The lag has recently been normal, so the consumer catches up whenever it commits.
-		return lagDiagnosis{}
+		return multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED
 	}
 
-	return lagDiagnosis{multiraftv1.LagCause_LAG_CAUSE_SLOW, h.estimateCatchUpTime(now)}
+	return multiraftv1.LagCause_LAG_CAUSE_SLOW
 }
 
-// commitIntervals returns the time since the committed offset last changed, and the longest time
-// between two such changes in the history.
-func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap time.Duration) {
+// commitWindow returns the time since the committed offset last changed, and how long a consumer may go
+// without a commit before it counts as stalled. That is longer for one that commits rarely.
+func (h *lagHistory) commitWindow(now lagSample, interval time.Duration) (sinceCommit, window time.Duration) {
+	var longestGap time.Duration
 	moved := h.samples[0].sinceTrackerStart
 	committed := h.samples[0].committedOffset
 	step := func(p lagSample) {
@@ -136,7 +128,7 @@ func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap tim
 	}
 
 	step(now)
-	return now.sinceTrackerStart - moved, longestGap
+	return now.sinceTrackerStart - moved, max(stallThresholdIntervals*interval, 2*longestGap)
 }
 
 // minLag returns the smallest lag, measured in time, of the current sample and the samples in the
@@ -151,14 +143,24 @@ func (h *lagHistory) minLag(now lagSample, window time.Duration) time.Duration {
 	return least
 }
 
-// estimateCatchUpTime estimates how long the consumer group needs to reach the end of the log, from
-// its recent lag samples. It returns 0 if the lag is not shrinking.
-func (h *lagHistory) estimateCatchUpTime(now lagSample) time.Duration {
-	first := h.samples[0]
-	gained := (now.committedOffset - first.committedOffset) - (now.logEndOffset - first.logEndOffset)
-	if gained <= 0 {
+// gainPerSecond returns how fast the lag in records shrinks: the lower of the rates over the whole history
+// and over the latest window. It is negative if the lag grows.
+func (h *lagHistory) gainPerSecond(now lagSample, interval time.Duration) float64 {
+	if len(h.samples) == 0 || h.isFirstCommit(now) {
 		return 0
 	}
-	return time.Duration(float64(now.logEndOffset-now.committedOffset) / float64(gained) *
-		float64(now.sinceTrackerStart-first.sinceTrackerStart))
+
+	rateSince := func(p lagSample) float64 {
+		gained := (now.committedOffset - p.committedOffset) - (now.logEndOffset - p.logEndOffset)
+		return float64(gained) / max(interval, now.sinceTrackerStart-p.sinceTrackerStart).Seconds()
+	}
+
+	_, window := h.commitWindow(now, interval)
+	recent := h.samples[0]
+	for _, p := range h.samples {
+		if now.sinceTrackerStart-p.sinceTrackerStart >= window {
+			recent = p
+		}
+	}
+	return min(rateSince(h.samples[0]), rateSince(recent))
 }

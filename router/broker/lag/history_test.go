@@ -16,7 +16,7 @@ type consumerScenario struct {
 }
 
 // diagnoseAfter samples the scenario for the given time and returns the diagnosis.
-func (w consumerScenario) diagnoseAfter(seconds int64) lagDiagnosis {
+func (w consumerScenario) diagnoseAfter(seconds int64) (cause multiraftv1.LagCause, catchUpTime time.Duration) {
 	t := &lagHistory{memberID: "m"}
 	at := func(s int64) lagSample {
 		return lagSample{
@@ -30,7 +30,14 @@ func (w consumerScenario) diagnoseAfter(seconds int64) lagDiagnosis {
 	for s := int64(0); s < seconds; s += 10 {
 		t.add(at(s))
 	}
-	return t.diagnose(at(seconds), w.sinceLastFetch, defaultMeasurementInterval)
+
+	now := at(seconds)
+	p := &multiraftv1.ConsumerPosition{
+		Lag:   new(now.logEndOffset - now.committedOffset),
+		Cause: t.diagnose(now, w.sinceLastFetch, defaultMeasurementInterval),
+	}
+	estimateCatchUpTimes([]*Measurement{{Position: p, gainPerSecond: t.gainPerSecond(now, defaultMeasurementInterval)}})
+	return p.Cause, time.Duration(p.GetCatchesUpMs()) * time.Millisecond
 }
 
 func constantSeries(n int64) func(int64) int64 { return func(int64) int64 { return n } }
@@ -133,10 +140,41 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 			59_880 * time.Second,
 		},
 	} {
-		v := test.consumerScenario.diagnoseAfter(test.after)
-		if v.cause != test.cause || test.soon != 0 && v.catchUpTime.Round(time.Second) != test.soon {
+		cause, catchUpTime := test.consumerScenario.diagnoseAfter(test.after)
+		if cause != test.cause || test.soon != 0 && catchUpTime.Round(time.Second) != test.soon {
 			t.Errorf("%s: diagnosed lag cause = %v with catch-up time %v, want %v and %v (0s: any)",
-				name, v.cause, v.catchUpTime, test.cause, test.soon)
+				name, cause, catchUpTime, test.cause, test.soon)
+		}
+	}
+}
+
+func TestNoCatchUpEstimateOnceLagGrowsAgain(t *testing.T) {
+	slowsDown := func(s int64) int64 { return min(s, 200)*100 + max(0, s-200)*5 }
+	grows := func(s int64) int64 { return 60_000 + 10*s }
+	scenario := consumerScenario{slowsDown, grows, constantSeries(600), time.Second}
+	for seconds, wantsEstimate := range map[int64]bool{200: true, 270: false} { // order does not matter
+		if cause, estimate := scenario.diagnoseAfter(seconds); cause != causeSlow || estimate > 0 != wantsEstimate {
+			t.Errorf("after %d s: cause %v with the estimate %v, want SLOW and an estimate: %v",
+				seconds, cause, estimate, wantsEstimate)
+		}
+	}
+}
+
+// The member reads only the first of its partitions at the moment.
+func TestCatchUpEstimateCoversAllPartitionsOfMember(t *testing.T) {
+	for readRate, want := range map[float64]time.Duration{5: 0, 28: 10 * time.Minute} { // order does not matter
+		var all []*Measurement
+		for range 6 {
+			p := &multiraftv1.ConsumerPosition{MemberId: "m", Lag: new(int64(1000)), Cause: causeSlow}
+			all = append(all, &Measurement{Position: p, gainPerSecond: -3})
+		}
+
+		all[0].gainPerSecond += readRate
+		estimateCatchUpTimes(all)
+		for i, st := range all {
+			if got := st.Position.GetCatchesUpMs(); got != want.Milliseconds() {
+				t.Errorf("at %g records per second, partition %d catches up in %d ms, want %v", readRate, i, got, want)
+			}
 		}
 	}
 }

@@ -23,6 +23,9 @@ type Measurement struct {
 	// SinceLastFetch is the time since the member's last fetch from any replica. It is negative if
 	// there was no recent fetch.
 	SinceLastFetch time.Duration
+	isThrottled    bool // a quota limits the member's fetches of the partition
+	// gainPerSecond is how fast the lag in records shrinks. It is negative if the lag grows.
+	gainPerSecond float64
 	// wasFetchedEarlier remembers a member's fetch for as long as the lag lasts. The replica forgets it.
 	wasFetchedEarlier bool
 	// cachedAppendTimeMillis is the log append time, in Unix milliseconds, of the first record that
@@ -40,7 +43,7 @@ func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, nowMillis int64) 
 		}
 	}
 
-	if a.End == nil {
+	if st.isThrottled = st.isThrottled || a.GetThrottled(); a.End == nil {
 		return
 	}
 

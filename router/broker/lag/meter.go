@@ -82,6 +82,7 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	if seen {
 		fetched := int64(last.latestFetchOffset)
 		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.fetchedAt).Milliseconds()
+		a.Throttled = last.fetcher.Throttling.isLimiting(m.now)
 	}
 
 	st := h.Status.Load()

@@ -112,6 +112,7 @@ func (mon *Monitor) MeasureConsumerGroups(
 	}
 
 	mon.tracker.propagateSlowConsumerCause(all)
+	estimateCatchUpTimes(all)
 	for _, g := range groups {
 		// Notes beyond the limit can be dropped silently, because the response also has the lag
 		// cause of each partition.

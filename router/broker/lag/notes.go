@@ -181,15 +181,23 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 			"if the consumers use read_uncommitted, check that they are running. "+
 				"Otherwise find the transaction and check its producer: mrctl txn list")
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
-		why := "records arrive faster than the consumer reads them, so it will not catch up"
-		if b.catchUpTime > 0 {
-			why = fmt.Sprintf("at the current rate the consumer will catch up in %s",
-				units.FormatRoundedDuration(b.catchUpTime))
-		}
 		to.Add(health.OfKind(healthkind.ConsumerSlow),
 			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is too slow",
-				group, age, topic, member), withLag(why), b.slowConsumerAdvice(consumer))
+				group, age, topic, member), withLag(b.catchUpOutlook()), b.slowConsumerAdvice(consumer))
+	case multiraftv1.LagCause_LAG_CAUSE_THROTTLED:
+		to.Add(health.OfKind(healthkind.ConsumerThrottled),
+			fmt.Sprintf("consumer group %s is %s behind on topic %s: member %s is throttled by a quota",
+				group, age, topic, member), withLag(b.catchUpOutlook()),
+			fmt.Sprintf("raise consumer_byte_rate or request_percentage for the user or client ID of the consumer "+
+				"(%s). An operator finds the quota with mrctl top --sort throttle and mrctl quota list", consumer))
 	}
+}
+
+func (b *lagFinding) catchUpOutlook() string {
+	if b.catchUpTime == 0 {
+		return "records arrive faster than the consumer reads them, so it will not catch up"
+	}
+	return "at the current rate the consumer will catch up in " + units.FormatRoundedDuration(b.catchUpTime)
 }
 
 // slowConsumerAdvice returns how to speed up a slow consumer. Adding a member is advised only if
@@ -250,7 +258,7 @@ func shouldReportLag(p *multiraftv1.ConsumerPosition) bool {
 	switch {
 	case age < reportedLagMin:
 		return false
-	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW:
+	case canCatchUp(p):
 		return p.CatchesUpMs == nil || catchesUp > catchUpTimeMax
 	}
 	return true

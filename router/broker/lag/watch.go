@@ -8,6 +8,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
+// catchUpEstimateMax keeps a tiny gain from overflowing a time.Duration.
+const catchUpEstimateMax = 100 * 365 * 24 * time.Hour
+
 // Tracker holds the latest lag of the consumer groups that this node coordinates, so that metrics
 // and health checks need not query other nodes. A [Monitor] updates it once per measurement
 // interval.
@@ -75,11 +78,11 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	case p.GetMemberId() == "" && st.hasNoConsumer(w.measurementInterval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
 	case p.GetMemberId() != "" && h != nil && h.memberID == p.GetMemberId():
-		v := h.diagnose(st.toSample(now), st.SinceLastFetch, w.measurementInterval)
-		p.Cause = v.cause
-		if v.catchUpTime > 0 {
-			millis := v.catchUpTime.Milliseconds()
-			p.CatchesUpMs = &millis
+		sample := st.toSample(now)
+		p.Cause = h.diagnose(sample, st.SinceLastFetch, w.measurementInterval)
+		st.gainPerSecond = h.gainPerSecond(sample, w.measurementInterval)
+		if st.isThrottled && p.Cause != multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
+			p.Cause = multiraftv1.LagCause_LAG_CAUSE_THROTTLED
 		}
 	}
 }
@@ -127,23 +130,41 @@ func (w *Tracker) storeMeasurements(
 // them has that cause. Otherwise a partition could look stalled only because its member is busy
 // with other partitions.
 func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
-	slow := map[memberKey]*multiraftv1.ConsumerPosition{}
+	isSlow := map[memberKey]bool{}
 	for _, st := range all {
 		if st.Position.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW {
-			slow[st.member()] = st.Position
+			isSlow[st.member()] = true
 		}
 	}
 
 	for _, st := range all {
-		busy := slow[st.member()]
-		if busy == nil || st.Position.GetLagMs() < (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() {
-			continue
+		p := st.Position
+		if isSlow[st.member()] && p.GetLagMs() >= (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() &&
+			p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED && !canCatchUp(p) {
+			p.Cause = multiraftv1.LagCause_LAG_CAUSE_SLOW
 		}
+	}
+}
 
-		c := st.Position.GetCause()
-		if c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
-			st.Position.Cause = busy.GetCause()
-			st.Position.CatchesUpMs = busy.CatchesUpMs
+// canCatchUp reports whether the cause of the lag only limits the rate of the consumer.
+func canCatchUp(p *multiraftv1.ConsumerPosition) bool {
+	return p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW ||
+		p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_THROTTLED
+}
+
+// estimateCatchUpTimes gives an estimate to each member whose total lag shrinks. One partition says little,
+// because a consumer reads its partitions in turns.
+func estimateCatchUpTimes(all []*Measurement) {
+	lags, gains := map[memberKey]int64{}, map[memberKey]float64{}
+	for _, st := range all {
+		lags[st.member()] += st.Position.GetLag()
+		gains[st.member()] += st.gainPerSecond
+	}
+
+	for _, st := range all {
+		if gain := gains[st.member()]; gain > 0 && canCatchUp(st.Position) {
+			millis := min(1000*float64(lags[st.member()])/gain, float64(catchUpEstimateMax.Milliseconds()))
+			st.Position.CatchesUpMs = new(int64(millis))
 		}
 	}
 }

@@ -149,7 +149,7 @@ type partitionLag struct {
 	// LagSeconds is the age of the oldest record after the committed offset, or 0 if there is no
 	// such record.
 	LagSeconds *int64 `json:"lag_seconds"`
-	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow,
+	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow, throttled,
 	// open_transaction, paused or unsettled (frequent rebalances). It is empty if the group keeps up.
 	LagCause string `json:"cause"`
 	MemberID string `json:"member"` // ID of the assigned member; empty if unassigned
