@@ -15,11 +15,14 @@ import (
 
 const testLatency = 120 * time.Millisecond
 
-type countingSource struct{ loads atomic.Int64 }
+type countingSource struct {
+	loads   atomic.Int64
+	latency time.Duration
+}
 
 func (s *countingSource) Section(*partition.RemoteObject, int) ([]byte, error) {
 	s.loads.Add(1)
-	async.Sleep(context.Background(), testLatency)
+	async.Sleep(context.Background(), s.latency)
 	return []byte{1}, nil
 }
 
@@ -70,7 +73,7 @@ func (r *reader) readAll(t *testing.T) time.Duration {
 
 func withCache(t *testing.T, sections int64, test func(*testing.T, *Cache, *countingSource)) {
 	testkit.WithFakeClockUpTo(t, 24*time.Hour, func(t *testing.T) {
-		source := new(countingSource)
+		source := &countingSource{latency: testLatency}
 		test(t, New(source, sections), source)
 		testkit.AdvanceClock(t, abandonedAfter) // the last loads end
 	})
@@ -139,6 +142,18 @@ func TestFastReaderHidesLatency(t *testing.T) {
 		if limit := sections * testLatency / 12; took > limit || source.loads.Load() != sections {
 			t.Errorf("the reader took %v and %d loads, want at most %v and %d", took, source.loads.Load(), limit,
 				sections)
+		}
+	})
+}
+
+func TestSmallCacheDoesNotLimitRateOfFastStore(t *testing.T) {
+	const sections = 400
+	withCache(t, 8, func(t *testing.T, cache *Cache, source *countingSource) {
+		source.latency = time.Millisecond
+		took := newReaders(cache, "", 1, sections)[0].readAll(t)
+		if loads := source.loads.Load(); took > sections*source.latency || loads != sections {
+			t.Errorf("reading %d sections took %v and %d loads, want at most 1 ms and one load each",
+				sections, took, loads)
 		}
 	})
 }

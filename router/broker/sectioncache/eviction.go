@@ -1,7 +1,6 @@
 package sectioncache
 
 import (
-	"container/list"
 	"maps"
 	"slices"
 	"time"
@@ -9,7 +8,8 @@ import (
 
 // These are the times for which a section must be unused before it can be evicted.
 const (
-	// finishedProtection lets a search that needs two sections get the second.
+	// finishedProtection lets a search that needs two sections get the second. It does not apply to a
+	// section that was read ahead, because it would limit sequential readers to ten cache sizes per second.
 	finishedProtection = 100 * time.Millisecond
 	// unfinishedProtection applies if a reader keeps waiting for memory. Otherwise many readers would evict
 	// each other's sections before using them.
@@ -80,25 +80,39 @@ func (c *Cache) checkQueue() (waiters []func()) {
 // makeRoom evicts sections until bytes more fit, and reports whether they do. It evicts an unfinished
 // section only if that has been unused for the given time.
 func (c *Cache) makeRoom(bytes int64, protection time.Duration) bool {
-	c.evictUnused(&c.finished, finishedProtection, c.bytesMax-bytes)
+	c.evictFinished(c.bytesMax - bytes)
 	if c.bytes-c.finishedBytes+bytes > c.bytesMax { // otherwise the finished ones will soon be enough
-		c.evictUnused(&c.unfinished, protection, c.bytesMax-bytes+c.finishedBytes)
+		c.evictUnfinished(protection, c.bytesMax-bytes+c.finishedBytes)
 	}
 	return c.bytes+bytes <= c.bytesMax || c.bytes == 0
 }
 
-// evictUnused evicts the sections of a list that were unused for the given time, until the cache holds at
-// most bytesMax.
-func (c *Cache) evictUnused(from *list.List, unusedFor time.Duration, bytesMax int64) {
-	for c.bytes > bytesMax && from.Len() > 0 {
-		e := from.Front().Value.(*entry)
+// evictUnfinished evicts the unfinished sections that were unused for the given time, until the cache holds
+// at most bytesMax.
+func (c *Cache) evictUnfinished(unusedFor time.Duration, bytesMax int64) {
+	for c.bytes > bytesMax && c.unfinished.Len() > 0 {
+		e := c.unfinished.Front().Value.(*entry)
 		if time.Since(e.usedAt) < unusedFor {
 			return
 		}
 
-		c.moveTo(nil, e)
-		c.bytes -= e.bytes
-		delete(c.entries, e.key)
-		e.data = nil // a PendingError may still refer to e
+		c.evict(e)
 	}
+}
+
+// evictFinished evicts the finished sections that need no protection, until the cache holds at most bytesMax.
+func (c *Cache) evictFinished(bytesMax int64) {
+	for element := c.finished.Front(); element != nil && c.bytes > bytesMax; {
+		e := element.Value.(*entry)
+		if element = element.Next(); e.readAheadDepth > 0 || time.Since(e.usedAt) >= finishedProtection {
+			c.evict(e)
+		}
+	}
+}
+
+func (c *Cache) evict(e *entry) {
+	c.moveTo(nil, e)
+	c.bytes -= e.bytes
+	delete(c.entries, e.key)
+	e.data = nil // a PendingError may still refer to e
 }

@@ -42,7 +42,7 @@ func (c *Cache) ReadAhead(o *partition.RemoteObject, i, depth int) bool {
 	}
 
 	bytes := o.Sections[i].Bytes
-	c.evictUnused(&c.unfinished, abandonedAfter, c.bytesMax/2-bytes+c.finishedBytes)
+	c.evictUnfinished(abandonedAfter, c.bytesMax/2-bytes+c.finishedBytes)
 	if len(c.queued) > 0 || c.loads >= concurrentLoadsMax/2 || c.bytes-c.finishedBytes+bytes > c.bytesMax/2 ||
 		!c.makeRoom(bytes, abandonedAfter) {
 		return false
