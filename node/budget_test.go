@@ -31,7 +31,8 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 
 		// The reads of queue workers can use as much memory as the response buffer.
 		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + 2*b.responseBufferBytesMax +
-			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
+			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes +
+			int(capacity.EntryCache.Of(size*mib)+capacity.RecentRecords.Of(size*mib))
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("buffers of memoryBudgetFor(%d MiB) total %d MiB, want at most %d", size, held/mib, most/mib)
 		}
