@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
 func TestFetchQuotaThrottleExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := new(conn)
+		c := &conn{throttling: new(broker.Throttling)}
 		began := time.Now()
 		c.pendingRequestsChanged.L = &c.mu
 		if c.pauseReading(0) != (time.Time{}) {
