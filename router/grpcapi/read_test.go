@@ -229,8 +229,11 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 			c.nodes[1].appendValues(ctx, topic, 0, v)
 		}
 
-		// The read must get its end offset from the leader, although the lagging replica cannot read
-		// the last two records yet.
+		testkit.Eventually(t, "the replica has applied what its store lacks", func() bool {
+			return firstPartitionReplica(behind).Status.Load().HighWatermark == 3
+		})
+
+		// The read must include the last two records, although the lagging replica cannot read them yet.
 		rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 		must(t, err)
 
@@ -239,10 +242,10 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		second, err := rpc.Recv()
 		must(t, err)
 
-		if first.GetEndOffset() != 3 || second.GetNextOffset() != 1 || second.GetHighWatermark() != 1 {
+		if first.GetEndOffset() != 3 || second.GetNextOffset() != 1 || second.GetHighWatermark() != 3 {
 			t.Fatalf(
 				"Read() on a lagging replica = %v, then %v, want end offset 3, "+
-					"then next offset and high watermark 1", first, second)
+					"then next offset 1 and high watermark 3", first, second)
 		}
 
 		wait := <-waits
