@@ -148,7 +148,13 @@ func (f *erasureFixture) addIndexSecret(id raftcore.NodeID) {
 	b.Delete(key)
 	must(f, kv.Commit(b, true))
 	must(f, kv.(interface{ Flush() error }).Flush())
-	must(f, errors.Join(v.Close(), kv.Close()))
+
+	// Closing the view first could start a compaction that drops the value.
+	testkit.AdvanceClock(f.T, time.Millisecond)
+	if err := kv.Close(); err == nil || !strings.Contains(err.Error(), "leaked snapshots") {
+		f.Fatalf("Close() with an open view = %v, want only a complaint about that view", err)
+	}
+	must(f, v.Close())
 }
 
 func (f *erasureFixture) eraseNow() {
