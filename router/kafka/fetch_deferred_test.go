@@ -36,6 +36,8 @@ func withBacklog(t *testing.T, test func(*fetchTestTopic, *rot.KV)) {
 		for i := range 45 * backlogPartitions {
 			f.appendBatch(i%backlogPartitions, []int{100, 40_000 + i}[i%2])
 		}
+
+		f.awaitRecordsLeaveMemory(t)
 		test(f, kv)
 	})
 }

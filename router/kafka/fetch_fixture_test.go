@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -71,6 +72,11 @@ func (f *fetchTestTopic) appendBatch(partition, valueBytes int) {
 	f.t.Helper()
 	_, err := f.goClient.AppendOnce(f.ctx, f.name, partition, client.Record{Value: make([]byte, valueBytes)})
 	must(f.t, err)
+}
+
+// awaitRecordsLeaveMemory makes the next fetches read the store.
+func (f *fetchTestTopic) awaitRecordsLeaveMemory(t *testing.T) {
+	testkit.AdvanceClock(t, 3*cmp.Or(f.Configs[1].ElectionTimeout, time.Second))
 }
 
 func partitionAtOffset(partition int32, offset int64) kmsg.FetchRequestTopicPartition {

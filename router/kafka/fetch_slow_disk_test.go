@@ -50,6 +50,7 @@ func TestFetchFromSlowDiskEndsEarly(t *testing.T) {
 			f.appendBatch(i%2, slowValueBytes)
 		}
 
+		f.awaitRecordsLeaveMemory(t)
 		kv.delay.Store(int64(400 * time.Millisecond))
 		req := f.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0))
 		f.fetchAndCheck(req, "0:[0,5)+++ 1:[0,5)")
@@ -68,6 +69,7 @@ func TestDeferredReadFromSlowDiskGivesUp(t *testing.T) {
 			f.appendBatch(1, slowValueBytes)
 		}
 
+		f.awaitRecordsLeaveMemory(t)
 		kv.delay.Store(int64(300 * time.Millisecond))
 		req, began := f.backlogRequest(12, 0, 0, 1), time.Now()
 		conn := f.dial(f.Nodes[1].KafkaAddrs()[0])

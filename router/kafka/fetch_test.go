@@ -443,7 +443,12 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 		kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()),
 			firstKeyGeneration)))
 
+		// The second record is only in memory, and the first only in the store.
+		f.awaitRecordsLeaveMemory(t)
+		following := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 1))))
+		f.awaitWaitingReaders(1, 0, 1)
 		f.appendBatch(0, 1)
+		f.checkFetchResponse(following(), "0:[0,2)+")
 		response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
 
 		// The single Fetch is counted twice among the partition's waiting readers. It waits once for
