@@ -64,7 +64,9 @@ func TestConsoleLoginWithoutQuorum(t *testing.T) {
 
 		c.Stop(3)
 		c.StartWithoutWaiting(3)
-		testkit.Eventually(t, "the console has started", func() bool { return c.Nodes[3].console.Load() != nil })
+		testkit.Eventually(t, "the console has started, and the metadata is loaded", func() bool {
+			return c.Nodes[3].console.Load() != nil && c.Nodes[3].core.Table().Meta.Access().Authorization()
+		})
 		want(200, ">ada<")(browser.Get(home))
 		want(503, "may still work")(browser.PostForm(home+"/sign-out", nil))
 
