@@ -30,7 +30,8 @@ func (r *readerClient) checkRecent(n *node, l *observedPartition, v store.View, 
 	}
 	if high < stored.highWatermark || isStored && high != stored.highWatermark {
 		r.sim.failf("the records in memory are stale",
-			"node %d, group %d: the high watermark is %d, and %d in the store", n.id, l.group, high, stored.highWatermark)
+			"node %d, group %d: the high watermark is %d, and %d in the store",
+			n.id, l.group, high, stored.highWatermark)
 		return
 	}
 
