@@ -108,6 +108,17 @@ func (a *acknowledger) sendOne(ctx context.Context, ack *pendingAck) error {
 }
 
 func (a *acknowledger) sendBatch(ctx context.Context, acks []*pendingAck) {
+	a.mu.Lock()
+	isOff := time.Now().Before(a.unbatchedUntil)
+	a.mu.Unlock()
+
+	if isOff { // these results arrived while the previous batch was in flight
+		for _, ack := range acks {
+			ack.isUnsettled = true
+		}
+		return
+	}
+
 	req := &multiraftv1.AcknowledgeBatchRequest{Group: a.queue}
 	for _, ack := range acks {
 		req.Acknowledgements = append(req.Acknowledgements, ack.request)

@@ -104,14 +104,19 @@ func TestWorkSendsLoneResultsSingly(t *testing.T) {
 // A node of release 0.6.0 lacks the RPC, and the worker must not try it for every batch.
 func TestWorkFallsBackWithoutBatchRPC(t *testing.T) {
 	withBatchedJobs(t, 1, func(t *testing.T, f *workFixture) {
+		respond := make(chan struct{})
 		calls := f.interceptAcks(func(any, func() error) error {
+			<-respond
 			return status.Error(codes.Unimplemented, "unknown method AcknowledgeBatch")
 		})
 
-		w := f.startWorker(client.WorkConfig{Parallel: batchedJobs})
-		f.awaitCounts(queueCounts{dead: 1})
+		// More results arrive while the first batch is in flight.
+		w := f.startWorker(client.WorkConfig{Parallel: 2 * batchedJobs})
+		testkit.Eventually(t, "the worker sends a batch", func() bool { return calls.batches.Load() == 1 })
 		_, err := f.admin.AppendOnce(t.Context(), "t", 0, make([]client.Record, batchedJobs)...)
 		testkit.Must(t, err)
+		testkit.AdvanceClock(t, 100*time.Millisecond)
+		close(respond)
 		f.awaitCounts(queueCounts{dead: 1})
 
 		w.stop()
