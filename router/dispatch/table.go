@@ -30,6 +30,11 @@ type ReplicaHandle struct {
 	// Readers holds the replica's recent fetches and traced appends, for consumer lag monitoring.
 	// The Router does not use it.
 	Readers atomic.Value
+	// Traffic holds the counts of the replica's clients that the node has yet to add to its totals.
+	// The Router does not use it.
+	Traffic atomic.Value
+	// ClientBytes counts the bytes of records that clients have appended to the replica or read from it.
+	ClientBytes atomic.Uint64
 
 	// The remaining fields are accessed only by the Router.
 	lastSentMembershipID    uint64 // ID of the desired membership that was last sent to the replica
