@@ -68,6 +68,7 @@ type Finding struct {
 	Group          raftcore.GroupID // the Raft group that the finding is about, or 0
 	What, Why, Try string           // the problem, its cause and a suggested fix
 	FullNode       raftcore.NodeID  // the node whose disk lacks space, or 0
+	IsNote         bool             // the finding does not make the cluster unhealthy
 }
 
 // PublishedFindings holds the reports that the cluster controller publishes: the problems that it cannot

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A partition counts as busy for this long after its size has changed.
+// A partition counts as busy for this long after its size has changed, or a client has read from its leader.
 const busyMinutes = 5
 
 // leaderPlanner describes the cluster to package leadership, and requests the transfers of its plan.
@@ -19,6 +19,9 @@ type leaderPlanner struct {
 	*sharedPlannerState
 
 	healthFindings []actors.Finding
+	traffic        clusterTraffic
+	// proposedTransfers lists the transfers for traffic that may not start yet.
+	proposedTransfers []leadership.Transfer
 	// replicasBeingMovedAway holds the replicas that rebalancing will move off their nodes. It is
 	// empty unless rebalancing has replica moves in progress.
 	replicasBeingMovedAway map[raftGroupNodeKey]bool
@@ -64,8 +67,12 @@ func (l *leaderPlanner) balanceLeaders() {
 		SkipsTolerance:   timers.skipsTolerance(),
 		IsMovingReplicas: automaticMoves > 0,
 		TransfersMax:     c.cfg.Plan.Balance,
+
+		IsTrafficKnown:    l.traffic.isKnown,
+		MayBalanceTraffic: timers.hasTrafficWaited() && l.clusterMetadata.RebalancingEnabled(),
 	})
 	timers.recordImbalances(result)
+	l.proposedTransfers = result.Proposed
 
 	for _, t := range result.Transfers {
 		g, _ := l.clusterMetadata.Group(t.Group)
@@ -141,6 +148,7 @@ func (l *leaderPlanner) topicsForLeadership() []leadership.Topic {
 			groups = append(groups, leadership.Group{
 				ID: g.ID, Leader: leader, Successors: successors[firstSuccessor:],
 				FirstReplica: g.Current[0].Node, IsPinned: g.Pinned, Activity: c.activityOf(report),
+				BytesPerSecond: report.traffic.bytesPerSecond,
 			})
 		}
 

@@ -63,6 +63,8 @@ type controller struct {
 	// it is not the leader. termStartTick is the tick at which the controller first saw that term.
 	metadataLeaderTerm uint64
 	termStartTick      int
+	// Raft groups from firstGroupOfTerm on were created in that term, so they have no unknown past.
+	firstGroupOfTerm raftcore.GroupID
 	// pendingProposalCount counts the proposed commands that have no result yet.
 	// firstPendingProposalTick is the tick at which the first of them was proposed.
 	pendingProposalCount, firstPendingProposalTick int
@@ -110,6 +112,7 @@ type groupLeaderReport struct {
 	// 0 if there is no such transfer.
 	leaderTransferTarget raftcore.NodeID
 	busyUntilTick        int
+	traffic              *trafficMeter
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
 	copyHistories    []*copyHistory
@@ -199,6 +202,7 @@ func (c *controller) updateClusterView(w *ClusterTick) {
 	c.latestClusterTick = w
 	if term := w.metadataLeaderTerm(); term != c.metadataLeaderTerm {
 		c.resetForTerm(term)
+		c.firstGroupOfTerm = w.ClusterMetadata.NextGroupID()
 	}
 }
 
@@ -227,7 +231,10 @@ func (c *controller) resetForTerm(term uint64) {
 	c.leaderDrainStartTick = map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
-	c.leaderTimers = leaderTimers{waitTicks: imbalanceWaitMinutes * c.cfg.MinuteTicks}
+	c.leaderTimers = leaderTimers{
+		waitTicks:        imbalanceWaitMinutes * c.cfg.MinuteTicks,
+		trafficWaitTicks: trafficWaitMinutes * c.cfg.MinuteTicks,
+	}
 	c.space = newSpaceLedger()
 	c.slownessByNode, c.demotionPause = map[raftcore.NodeID]*slowness{}, demotionPause{}
 	c.publishNodesLowOnSpace(nil)
@@ -295,7 +302,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 			report.busyUntilTick = before.busyUntilTick
 		}
 		if before != nil && before.leaderNode == from {
-			if before.GetBytes() != g.GetBytes() {
+			if before.GetBytes() != g.GetBytes() || before.GetClientBytes() != g.GetClientBytes() {
 				report.busyUntilTick = c.nowTicks + busyMinutes*c.cfg.MinuteTicks
 			}
 			report.leaderTransferTarget = before.leaderTransferTarget
@@ -304,6 +311,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
 
+		c.measureTraffic(report, before, rep.GetCountsClientBytes())
 		report.updateCopyHistories(before, c.cfg.ElectionTicks)
 		c.leaderReports[id] = report
 	}

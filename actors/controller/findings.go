@@ -13,7 +13,7 @@ import (
 )
 
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be
-// moved and for lagging followers.
+// moved, for lagging followers and for hot partitions.
 func (l *leaderPlanner) collectHealthFindings() {
 	l.reportSpaceShortages()
 	for _, n := range slices.Sorted(maps.Keys(l.unmovableReplicasByNode)) {
@@ -38,6 +38,7 @@ func (l *leaderPlanner) collectHealthFindings() {
 	for _, g := range slices.Sorted(maps.Keys(l.controller.leaderReports)) {
 		l.reportLaggingFollowers(l.controller.leaderReport(g))
 	}
+	l.reportHotPartitions()
 }
 
 func (l *leaderPlanner) addHealthFinding(f actors.Finding) {

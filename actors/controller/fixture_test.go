@@ -67,6 +67,8 @@ type testRaftGroup struct {
 	// isBusy makes bytes grow with each report.
 	isBusy bool
 	bytes  uint64
+	// bytesPerSecond makes clientBytes grow, which starts again in each term.
+	bytesPerSecond, clientBytes, countedTerm uint64
 }
 
 const testElectionTicks = 10
@@ -284,7 +286,7 @@ func (r *testCluster) completeReplicaMoves() {
 }
 
 func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
-	rep := &raftv1.NodeReport{}
+	rep := &raftv1.NodeReport{CountsClientBytes: true}
 	for id, g := range r.groups {
 		if g.leader != n {
 			continue
@@ -293,6 +295,11 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 		if g.isBusy {
 			g.bytes++
 		}
+		if g.countedTerm != g.term {
+			g.countedTerm, g.clientBytes = g.term, 0
+		}
+		g.clientBytes += g.bytesPerSecond * 60 / testMinute
+
 		led := &raftv1.LedGroup{
 			Bytes:     g.bytes,
 			GroupId:   uint64(id),
@@ -300,6 +307,8 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 			TargetId:  g.appliedReplicaSetID,
 			ConfState: &raftv1.ConfState{},
 			Lagging:   g.laggingReplicas,
+
+			ClientBytes: g.clientBytes,
 		}
 
 		for _, m := range g.members {

@@ -12,9 +12,13 @@ import (
 // gets its share without that wait, for just as long.
 const imbalanceWaitMinutes = 3
 
+// trafficWaitMinutes is how long uneven traffic is tolerated. It adds to the time that a trafficMeter
+// takes to accept a new rate.
+const trafficWaitMinutes = 1
+
 // leaderTimers keeps the times that leadership.Plan depends on.
 type leaderTimers struct {
-	nowTicks, waitTicks int
+	nowTicks, waitTicks, trafficWaitTicks int
 
 	fitNodes            []raftcore.NodeID
 	intolerantUntilTick int
@@ -22,6 +26,8 @@ type leaderTimers struct {
 	// topicDueTicks and totalsDueTick hold when each current imbalance has lasted for waitTicks.
 	topicDueTicks map[uint64]int
 	totalsDueTick int // 0 if the totals are even
+	// trafficDueTick is when the traffic has been uneven for trafficWaitTicks, or 0 if it is even.
+	trafficDueTick int
 
 	// Raft groups from firstYoungGroup on do not count in the totals, so that short-lived topics move
 	// no leader and no replica. At agingTick, those below nextFirstYoungGroup start to count.
@@ -79,6 +85,10 @@ func (t *leaderTimers) haveTotalsWaited() bool {
 	return t.totalsDueTick != 0 && t.nowTicks >= t.totalsDueTick
 }
 
+func (t *leaderTimers) hasTrafficWaited() bool {
+	return t.skipsTolerance() || t.trafficDueTick != 0 && t.nowTicks >= t.trafficDueTick
+}
+
 func (t *leaderTimers) recordImbalances(r leadership.Result) {
 	before := t.topicDueTicks
 	t.topicDueTicks = make(map[uint64]int, len(r.UnevenTopics))
@@ -91,6 +101,13 @@ func (t *leaderTimers) recordImbalances(r leadership.Result) {
 		t.totalsDueTick = cmp.Or(t.totalsDueTick, t.dueTick())
 	case len(r.Transfers) == 0: // a plan with other transfers does not examine the totals
 		t.totalsDueTick = 0
+	}
+
+	switch {
+	case len(r.Proposed) > 0:
+		t.trafficDueTick = cmp.Or(t.trafficDueTick, t.nowTicks+t.trafficWaitTicks)
+	case len(r.Transfers) == 0:
+		t.trafficDueTick = 0
 	}
 }
 

@@ -59,6 +59,7 @@ func (r *randomCluster) build(t *testing.T) {
 		r.topics = append(r.topics, groups)
 		for _, g := range groups {
 			r.groups[g].isBusy = r.rnd.IntN(3) == 0
+			r.groups[g].bytesPerSecond = []uint64{0, 0, 2e3, 1e5, 1e6}[r.rnd.IntN(5)]
 		}
 		if r.rnd.IntN(2) == 0 {
 			r.setRandomPreference()

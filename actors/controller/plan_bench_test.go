@@ -57,6 +57,7 @@ func benchmarkPlanningRound(b *testing.B, r *testCluster) {
 		c.rebalancing.nextPlanTick = 0
 		p := newPlanningRound(c)
 		p.planAutomaticMoves()
+		p.sumTraffic()
 		p.balanceLeaders()
 		clear(c.lastLeaderChangeTick)
 	}

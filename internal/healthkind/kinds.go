@@ -169,6 +169,7 @@ const (
 // Other.
 const (
 	CompactionOff      = "compaction-off"
+	HotPartition       = "hot-partition"
 	LimitNearlyReached = "limit-nearly-reached"
 	LogTimeAhead       = "log-time-ahead"
 	Omitted            = "omitted"

@@ -12,6 +12,15 @@
 //
 //  1. The ranks of the leaders
 //  2. The squared leader counts of each topic on each node
-//  3. The squared counts of busy leaders on each node
+//  3. The squared traffic of each node
 //  4. The squared counts of all leaders on each node
+//
+// A transfer for traffic leaves its topic as even as it was, if necessary by an exchange with another
+// partition of the topic. It therefore gives the rule for topics nothing to undo. A transfer for the
+// totals moves a partition that has no traffic, or passes the same test as a transfer for traffic.
+//
+// Traffic is measured, so the third sum is that of the true rates. Moving the rate a from one node in
+// exchange for the rate b lowers it by 2(a-b)(A-B), where A and B are the rates that stay on the two
+// nodes. Plan requires a > 1.2b and A > 1.2B of the measured rates. If each is within 9% of a constant
+// true rate, both factors are truly positive, since 1.09/0.91 < 1.2. Such noise cannot cause a cycle.
 package leadership

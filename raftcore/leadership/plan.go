@@ -14,6 +14,8 @@ type Topic struct {
 	Groups     []Group
 	// HasWaited is true if the topic has been uneven for long enough to be balanced.
 	HasWaited bool
+
+	isUneven bool // set by Plan
 }
 
 // Cluster is the input of Plan.
@@ -24,8 +26,13 @@ type Cluster struct {
 	CountsInTotals func(*Topic, *Group) bool
 	// TotalsHaveWaited is true if the totals have been uneven for long enough to be balanced.
 	TotalsHaveWaited bool
+	// IsTrafficKnown is false while the traffic of some Raft group has yet to be measured. Only the
+	// ranks and the topics' leader counts then move a busy partition.
+	IsTrafficKnown bool
+	// MayBalanceTraffic is true if the transfers for traffic may start. Otherwise they are only proposed.
+	MayBalanceTraffic bool
 	// SkipsTolerance is true shortly after a node has become fit or has gained a replica. Plan then
-	// neither waits nor tolerates an imbalance.
+	// neither waits for uneven counts nor tolerates an imbalance.
 	SkipsTolerance bool
 	// IsMovingReplicas is true while rebalancing runs. No node then gets more than an even share,
 	// which it would later have to pass on.
@@ -48,11 +55,14 @@ type Result struct {
 	// not they have waited.
 	UnevenTopics    []uint64
 	HasUnevenTotals bool
+	// Proposed lists the transfers that wait for MayBalanceTraffic. It is empty if there are Transfers.
+	Proposed []Transfer
 }
 
 // Plan returns the next leadership transfers. It modifies the Raft groups of c.
 func Plan(c Cluster) Result {
-	p := &planner{Cluster: c, inTopic: c.Nodes.newCounts(), busy: c.Nodes.newCounts(), total: c.Nodes.newCounts()}
+	p := &planner{Cluster: c, inTopic: c.Nodes.newCounts(), total: c.Nodes.newCounts(),
+		traffic: make([]float64, len(c.Nodes)+1)}
 	p.countTotals()
 
 	for i := range c.Topics {
@@ -63,9 +73,19 @@ func Plan(c Cluster) Result {
 	}
 
 	// Other transfers change the totals, and may even them out.
-	if len(p.Transfers) == 0 {
-		for p.balanceTotals() {
+	if len(p.Transfers) > 0 {
+		return p.Result
+	}
+
+	for c.MayBalanceTraffic && p.balanceTraffic() {
+	}
+	for p.balanceTotals() {
+	}
+
+	if !c.MayBalanceTraffic && len(p.Transfers) == 0 {
+		for p.balanceTraffic() {
 		}
+		p.Proposed, p.Transfers = p.Transfers, nil
 	}
 	return p.Result
 }
@@ -77,13 +97,14 @@ func (nodes Nodes) newCounts() counts { return make(counts, len(nodes)+1) }
 
 func (c counts) move(from, to int) { c[from], c[to] = c[from]-1, c[to]+1 }
 
-// planner holds the leader counts after the transfers planned so far.
+// planner holds the leader counts and the traffic after the transfers planned so far.
 type planner struct {
 	Cluster
 	Result
 	// inTopic counts the leaders of the topic that countLeadersOf was last called for.
-	inTopic     counts
-	busy, total counts
+	inTopic counts
+	total   counts
+	traffic []float64 // the sum of the leaders' weights, indexed like counts
 }
 
 func (p *planner) isFull() bool { return len(p.Transfers) >= p.TransfersMax }
@@ -94,13 +115,16 @@ func (p *planner) countTotals() {
 	for i := range p.Topics {
 		t := &p.Topics[i]
 		for j := range t.Groups {
-			if g := &t.Groups[j]; p.CountsInTotals(t, g) {
-				node := p.Nodes.index(g.Leader)
+			g := &t.Groups[j]
+			node := p.Nodes.index(g.Leader)
+			g.weight = float64(g.BytesPerSecond)
+			if p.CountsInTotals(t, g) {
 				p.total[node]++
 				if g.Activity != Idle {
-					p.busy[node]++
+					g.weight = max(g.weight, 1) // spreads the partitions that are used only now and then
 				}
 			}
+			p.traffic[node] += g.weight
 		}
 	}
 }
@@ -112,9 +136,9 @@ func (p *planner) countLeadersOf(t *Topic) {
 	}
 }
 
-// compareLoad orders two nodes by their leaders of the current topic, and then by their totals.
+// compareLoad orders two nodes by their leaders of the current topic, and then by their traffic and totals.
 func (p *planner) compareLoad(a, b int) int {
-	return cmp.Or(p.inTopic[a]-p.inTopic[b], p.busy[a]-p.busy[b], p.total[a]-p.total[b], a-b)
+	return cmp.Or(p.inTopic[a]-p.inTopic[b], cmp.Compare(p.traffic[a], p.traffic[b]), p.total[a]-p.total[b], a-b)
 }
 
 // transfer plans a transfer in the current topic t. No plan moves a leader twice.
@@ -123,10 +147,9 @@ func (p *planner) transfer(t *Topic, g *Group, to int, why Reason) {
 	p.inTopic.move(from, to)
 	if p.CountsInTotals(t, g) {
 		p.total.move(from, to)
-		if g.Activity != Idle {
-			p.busy.move(from, to)
-		}
 	}
+	p.traffic[from] -= g.weight
+	p.traffic[to] += g.weight
 
 	g.Leader, g.Successors = p.Nodes[to].ID, nil
 	p.Transfers = append(p.Transfers, Transfer{g.ID, g.Leader, why})
@@ -158,8 +181,8 @@ type option struct {
 	from, to int
 }
 
-// compareDisturbance prefers an idle Raft group, then a transfer to the first replica, and then the
-// newest Raft group, which is the least likely to have long-lived clients.
+// compareDisturbance prefers an idle Raft group, then less traffic, then a transfer to the first replica,
+// and then the newest Raft group, which is the least likely to have long-lived clients.
 func (p *planner) compareDisturbance(a, b option) int {
 	avoidsFirstReplica := func(o option) int {
 		if p.Nodes[o.to].ID == o.group.FirstReplica {
@@ -167,6 +190,6 @@ func (p *planner) compareDisturbance(a, b option) int {
 		}
 		return 1
 	}
-	return cmp.Or(cmp.Compare(a.group.Activity, b.group.Activity), avoidsFirstReplica(a)-avoidsFirstReplica(b),
-		cmp.Compare(b.group.ID, a.group.ID))
+	return cmp.Or(cmp.Compare(a.group.Activity, b.group.Activity), cmp.Compare(a.group.weight, b.group.weight),
+		avoidsFirstReplica(a)-avoidsFirstReplica(b), cmp.Compare(b.group.ID, a.group.ID))
 }

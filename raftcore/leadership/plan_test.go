@@ -51,7 +51,7 @@ func TestBestLeaders(t *testing.T) {
 
 func newCluster(topics ...Topic) Cluster {
 	return Cluster{
-		Nodes: Nodes{{ID: 1}, {ID: 2}, {ID: 3}}, Topics: topics, TransfersMax: 100,
+		Nodes: Nodes{{ID: 1}, {ID: 2}, {ID: 3}}, Topics: topics, TransfersMax: 100, IsTrafficKnown: true,
 		CountsInTotals: func(*Topic, *Group) bool { return true },
 	}
 }
@@ -102,6 +102,7 @@ func TestPlanBalancesTotals(t *testing.T) {
 		c := newCluster(slices.Concat(singles(1, tt.leaders[0]), singles(2, tt.leaders[1]),
 			singles(3, tt.leaders[2]))...)
 		c.TotalsHaveWaited, c.SkipsTolerance = !tt.skipsTolerance, tt.skipsTolerance
+		c.MayBalanceTraffic = true
 
 		var got []raftcore.GroupID
 		for _, transfer := range Plan(c).Transfers {

@@ -82,6 +82,10 @@ type Group struct {
 	FirstReplica raftcore.NodeID
 	IsPinned     bool
 	Activity     Activity
+	// BytesPerSecond is the lasting traffic of the leader's clients, without bursts.
+	BytesPerSecond uint64
+
+	weight float64 // the traffic with which Plan counts the Raft group
 }
 
 // rank is better if it is lower. An earlier field takes precedence.

@@ -21,6 +21,7 @@ const (
 	ReasonReplicaMove
 	ReasonShutdown
 	ReasonOperator
+	ReasonTrafficBalance
 	// ReasonCount is the number of reasons.
 	ReasonCount
 )
@@ -42,6 +43,7 @@ var reasonTexts = [ReasonCount]struct{ name, description string }{
 	ReasonReplicaMove:     {"replica_move", "the old leader's replica was moving to another node"},
 	ReasonShutdown:        {"shutdown", "the old leader was shutting down"},
 	ReasonOperator:        {"operator", "an operator requested the transfer"},
+	ReasonTrafficBalance:  {"traffic_balance", "the traffic of the nodes' leaders was uneven"},
 }
 
 // ReasonFromWire returns ReasonUnknown for a number that only a later release knows.

@@ -8,7 +8,8 @@ import (
 // balanceTopic evens out the leaders of the current topic t.
 func (p *planner) balanceTopic(t *Topic) {
 	chain := p.findChain(t)
-	if chain == nil {
+	t.isUneven = chain != nil
+	if !t.isUneven {
 		return
 	}
 

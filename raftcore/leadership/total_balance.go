@@ -9,7 +9,7 @@ import (
 // percentage of the average.
 const tolerancePercent = 10
 
-// scale compares the nodes by one kind of total.
+// scale compares the nodes by their leader counts.
 type scale struct {
 	counts
 	gapMin int // the smallest difference that justifies a transfer
@@ -45,22 +45,12 @@ func (s scale) justifies(o option) bool { return s.gap(o) >= s.gapMin && s.count
 
 // balanceTotals plans one transfer that evens out the nodes' totals, and reports whether it did.
 //
-// A busy partition moves only if that evens out the busy partitions, so idle topics that come and go
-// never disturb it. With SkipsTolerance, those move first. Otherwise they are the last resort, and
-// partitions with locked jobs stay.
+// A busy partition is the last resort. It moves only if that also evens out the traffic, so idle topics
+// that come and go never disturb it. Partitions with locked jobs stay.
 func (p *planner) balanceTotals() bool {
-	busy, total := p.newScale(p.busy), p.newScale(p.total)
-
-	var t *Topic
-	var o option
-	if p.SkipsTolerance {
-		t, o = p.bestOption(busy, func(o option) bool { return o.group.Activity != Idle })
-	}
-	if t == nil {
-		t, o = p.bestOption(total, func(o option) bool {
-			return o.group.Activity == Idle || o.group.Activity == Busy && busy.justifies(o)
-		})
-	}
+	t, o := p.bestOption(p.newScale(p.total), func(o option) bool {
+		return o.group.weight == 0 || o.group.Activity != HasLockedJobs && p.evensTraffic(exchange{option: o})
+	})
 	if t == nil {
 		return false
 	}

@@ -20,4 +20,24 @@ type Status struct {
 	// they keep their values until the next move starts.
 	CompletedMoves int
 	CompletedBytes uint64
+
+	// LeaderTraffic is sorted by node. It is empty until every partition has been measured.
+	LeaderTraffic []LeaderTraffic
+	// Transfers lists the next leadership transfers that would even out that traffic. They start in
+	// TransferWaitTicks, if rebalancing is on.
+	Transfers         []Transfer
+	TransferWaitTicks int
+}
+
+// LeaderTraffic is the lasting traffic of the partitions that a node leads.
+type LeaderTraffic struct {
+	Node           raftcore.NodeID
+	BytesPerSecond uint64
+}
+
+// Transfer is a planned leadership transfer of a partition with the given traffic.
+type Transfer struct {
+	Group          raftcore.GroupID
+	From, To       raftcore.NodeID
+	BytesPerSecond uint64
 }

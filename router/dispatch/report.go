@@ -95,6 +95,8 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		DiskStalled: all.diskStalled,
 		LedCount:    uint32(len(all.leaderReplicas)),
 		FailedCount: uint32(len(all.failedReplicas)),
+
+		CountsClientBytes: true,
 	}
 
 	for _, d := range r.unconfirmedDeletions() {
@@ -150,7 +152,8 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 }
 
 // nextLeaderReplicaReports visits the next batch of leaders. It returns the reports of those that
-// have changed, and of those whose last report is due for a refresh.
+// have changed, and of those whose last report is due for a refresh. Reads do not count as a change,
+// because the refreshes are frequent enough for the Controller to measure their rate.
 func (r *statusReporter) nextLeaderReplicaReports(leaders []leaderReplica) (reports []*raftv1.LedGroup) {
 	now := r.liveness.currentTick
 	for _, h := range nextRoundRobinBatch(leaders, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
@@ -163,7 +166,7 @@ func (r *statusReporter) nextLeaderReplicaReports(leaders []leaderReplica) (repo
 		// Check again, because the replica may have lost leadership since the list was cached.
 		if st.Summarize().Leads != 0 {
 			h.lastLeaderReport = sentLeaderReport{st, now}
-			reports = append(reports, newLeaderReplicaReport(st))
+			reports = append(reports, newLeaderReplicaReport(st, h.ClientBytes.Load()))
 		}
 	}
 	return reports
@@ -200,7 +203,7 @@ func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
 	return f
 }
 
-func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
+func newLeaderReplicaReport(st *actors.Status, clientBytes uint64) *raftv1.LedGroup {
 	g := &raftv1.LedGroup{
 		GroupId:  uint64(st.Group),
 		Term:     st.Term,
@@ -214,7 +217,7 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		},
 	}
 
-	g.HasLockedJobs = st.HasLockedJobs
+	g.HasLockedJobs, g.ClientBytes = st.HasLockedJobs, clientBytes
 	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstStoredIndex), uint64(st.Last))
 	if st.Told {
 		// Report the Raft group's desired membership as reached only after a majority of the

@@ -80,6 +80,25 @@ func TestReportListsChangedLeaderImmediately(t *testing.T) {
 	}
 }
 
+// Reads change no status. They are reported with the refreshes, and cause no further reports.
+func TestReportCarriesClientBytes(t *testing.T) {
+	f := newReporterFixture(t, 1000)
+	var reported []uint64
+	for range 2 * reportsPerElectionTimeout {
+		f.reporter.replicasByGroup[7].ClientBytes.Add(100)
+		f.countLeaderReports(1, false)
+		for _, g := range f.sentReports[0].GetLed() {
+			if g.GetGroupId() == 7 && f.sentReports[0].GetCountsClientBytes() {
+				reported = append(reported, g.GetClientBytes())
+			}
+		}
+	}
+
+	if len(reported) != 2 || reported[1]-reported[0] != 100*reportsPerElectionTimeout {
+		t.Errorf("client bytes reported in two election timeouts = %v, want two values that differ by 500", reported)
+	}
+}
+
 func TestReportRepeatsLeadersAfterLoss(t *testing.T) {
 	f := newReporterFixture(t, 1000)
 	if got := f.countLeaderReports(1, true)[7] + f.countLeaderReports(2, false)[7]; got != 3 {

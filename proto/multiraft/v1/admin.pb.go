@@ -5014,6 +5014,8 @@ type NodeStatusResponse struct {
 	// Changes that the controller (the component that places and moves replicas) needs to make but
 	// cannot. Set only if the controller is active on this node.
 	Findings []*HealthReason `protobuf:"bytes,5,rep,name=findings,proto3" json:"findings,omitempty"`
+	// The controller's warnings that do not make the cluster unhealthy.
+	ControllerNotes []*HealthReason `protobuf:"bytes,95,rep,name=controller_notes,json=controllerNotes,proto3" json:"controller_notes,omitempty"`
 	// IDs of the peers from which the node has recently received messages.
 	Hears []uint64 `protobuf:"varint,6,rep,packed,name=hears,proto3" json:"hears,omitempty"`
 	// IDs of the peers that have been silent for so long that the node considers them down.
@@ -5141,6 +5143,13 @@ func (x *NodeStatusResponse) GetMetadataApplied() uint64 {
 func (x *NodeStatusResponse) GetFindings() []*HealthReason {
 	if x != nil {
 		return x.Findings
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetControllerNotes() []*HealthReason {
+	if x != nil {
+		return x.ControllerNotes
 	}
 	return nil
 }
@@ -7696,9 +7705,16 @@ type DescribeRebalancingResponse struct {
 	PinnedCount uint32 `protobuf:"varint,9,opt,name=pinned_count,json=pinnedCount,proto3" json:"pinned_count,omitempty"`
 	// Moves that would even out topics, but need SetRebalancingRequest.spread_topics. Only an upgraded
 	// cluster has any.
-	Suggested     *AutomaticMoves `protobuf:"bytes,10,opt,name=suggested,proto3" json:"suggested,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Suggested *AutomaticMoves `protobuf:"bytes,10,opt,name=suggested,proto3" json:"suggested,omitempty"`
+	// The lasting traffic of each node's leaders, sorted by node ID. Empty until the controller has
+	// measured every partition.
+	LeaderTraffic []*LeaderTraffic `protobuf:"bytes,11,rep,name=leader_traffic,json=leaderTraffic,proto3" json:"leader_traffic,omitempty"`
+	// The next few leadership transfers that would even out that traffic.
+	PlannedTransfers []*PlannedTransfer `protobuf:"bytes,12,rep,name=planned_transfers,json=plannedTransfers,proto3" json:"planned_transfers,omitempty"`
+	// Time in milliseconds until those transfers start, if the traffic stays uneven.
+	TransferWaitMs int64 `protobuf:"varint,13,opt,name=transfer_wait_ms,json=transferWaitMs,proto3" json:"transfer_wait_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeRebalancingResponse) Reset() {
@@ -7801,6 +7817,164 @@ func (x *DescribeRebalancingResponse) GetSuggested() *AutomaticMoves {
 	return nil
 }
 
+func (x *DescribeRebalancingResponse) GetLeaderTraffic() []*LeaderTraffic {
+	if x != nil {
+		return x.LeaderTraffic
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetPlannedTransfers() []*PlannedTransfer {
+	if x != nil {
+		return x.PlannedTransfers
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetTransferWaitMs() int64 {
+	if x != nil {
+		return x.TransferWaitMs
+	}
+	return 0
+}
+
+// LeaderTraffic is the traffic of the partitions that one node leads.
+type LeaderTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Bytes of records per second that clients append or read.
+	BytesPerSecond uint64 `protobuf:"varint,2,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LeaderTraffic) Reset() {
+	*x = LeaderTraffic{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaderTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaderTraffic) ProtoMessage() {}
+
+func (x *LeaderTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaderTraffic.ProtoReflect.Descriptor instead.
+func (*LeaderTraffic) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *LeaderTraffic) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *LeaderTraffic) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+// PlannedTransfer moves the leadership of a partition to another of its replicas.
+type PlannedTransfer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// ID of the node that leads the partition.
+	FromNode uint64 `protobuf:"varint,3,opt,name=from_node,json=fromNode,proto3" json:"from_node,omitempty"`
+	// ID of the node that will lead it.
+	ToNode uint64 `protobuf:"varint,4,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
+	// The partition's lasting traffic, in bytes of records per second.
+	BytesPerSecond uint64 `protobuf:"varint,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PlannedTransfer) Reset() {
+	*x = PlannedTransfer{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlannedTransfer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlannedTransfer) ProtoMessage() {}
+
+func (x *PlannedTransfer) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlannedTransfer.ProtoReflect.Descriptor instead.
+func (*PlannedTransfer) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *PlannedTransfer) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PlannedTransfer) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PlannedTransfer) GetFromNode() uint64 {
+	if x != nil {
+		return x.FromNode
+	}
+	return 0
+}
+
+func (x *PlannedTransfer) GetToNode() uint64 {
+	if x != nil {
+		return x.ToNode
+	}
+	return 0
+}
+
+func (x *PlannedTransfer) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 // SetRebalancingRequest turns automatic replica moves on or off.
 type SetRebalancingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7815,7 +7989,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7827,7 +8001,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7840,7 +8014,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -7866,7 +8040,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +8052,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8065,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -7907,7 +8081,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7919,7 +8093,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7932,7 +8106,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -7960,7 +8134,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7972,7 +8146,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7985,7 +8159,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -8012,7 +8186,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8024,7 +8198,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8037,7 +8211,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -8083,7 +8257,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8095,7 +8269,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8108,7 +8282,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -8155,7 +8329,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8341,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8354,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -8251,7 +8425,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8263,7 +8437,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8276,7 +8450,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -8325,7 +8499,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8337,7 +8511,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8350,7 +8524,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -8384,7 +8558,7 @@ type PartitionTiering struct {
 
 func (x *PartitionTiering) Reset() {
 	*x = PartitionTiering{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8396,7 +8570,7 @@ func (x *PartitionTiering) String() string {
 func (*PartitionTiering) ProtoMessage() {}
 
 func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8409,7 +8583,7 @@ func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
 func (*PartitionTiering) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PartitionTiering) GetRemoteEnd() int64 {
@@ -8481,7 +8655,7 @@ type RemoteStorageStatus struct {
 
 func (x *RemoteStorageStatus) Reset() {
 	*x = RemoteStorageStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8667,7 @@ func (x *RemoteStorageStatus) String() string {
 func (*RemoteStorageStatus) ProtoMessage() {}
 
 func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8680,7 @@ func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RemoteStorageStatus) GetLocation() string {
@@ -8563,7 +8737,7 @@ type RemoteObject struct {
 
 func (x *RemoteObject) Reset() {
 	*x = RemoteObject{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8749,7 @@ func (x *RemoteObject) String() string {
 func (*RemoteObject) ProtoMessage() {}
 
 func (x *RemoteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8762,7 @@ func (x *RemoteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
 func (*RemoteObject) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RemoteObject) GetName() string {
@@ -8645,7 +8819,7 @@ type VerifyRemoteObjectsRequest struct {
 
 func (x *VerifyRemoteObjectsRequest) Reset() {
 	*x = VerifyRemoteObjectsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8831,7 @@ func (x *VerifyRemoteObjectsRequest) String() string {
 func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8844,7 @@ func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *VerifyRemoteObjectsRequest) GetTopic() string {
@@ -8721,7 +8895,7 @@ type VerifyRemoteObjectsResponse struct {
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
 	*x = VerifyRemoteObjectsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8733,7 +8907,7 @@ func (x *VerifyRemoteObjectsResponse) String() string {
 func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8746,7 +8920,7 @@ func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
@@ -8800,7 +8974,7 @@ type ClaimRemoteStorageRequest struct {
 
 func (x *ClaimRemoteStorageRequest) Reset() {
 	*x = ClaimRemoteStorageRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8812,7 +8986,7 @@ func (x *ClaimRemoteStorageRequest) String() string {
 func (*ClaimRemoteStorageRequest) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8825,7 +8999,7 @@ func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ClaimRemoteStorageRequest) GetForce() bool {
@@ -8857,7 +9031,7 @@ type ClaimRemoteStorageResponse struct {
 
 func (x *ClaimRemoteStorageResponse) Reset() {
 	*x = ClaimRemoteStorageResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +9043,7 @@ func (x *ClaimRemoteStorageResponse) String() string {
 func (*ClaimRemoteStorageResponse) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +9056,7 @@ func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{111}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ClaimRemoteStorageResponse) GetLocation() string {
@@ -8917,7 +9091,7 @@ type FindRemoteObjectRequest struct {
 
 func (x *FindRemoteObjectRequest) Reset() {
 	*x = FindRemoteObjectRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8929,7 +9103,7 @@ func (x *FindRemoteObjectRequest) String() string {
 func (*FindRemoteObjectRequest) ProtoMessage() {}
 
 func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[112]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8942,7 +9116,7 @@ func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{112}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *FindRemoteObjectRequest) GetName() string {
@@ -8969,7 +9143,7 @@ type FindRemoteObjectResponse struct {
 
 func (x *FindRemoteObjectResponse) Reset() {
 	*x = FindRemoteObjectResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8981,7 +9155,7 @@ func (x *FindRemoteObjectResponse) String() string {
 func (*FindRemoteObjectResponse) ProtoMessage() {}
 
 func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[113]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8994,7 +9168,7 @@ func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{113}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
@@ -9039,7 +9213,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9051,7 +9225,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[114]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9064,7 +9238,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{114}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListClientsRequest) GetSort() string {
@@ -9096,7 +9270,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[115]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9108,7 +9282,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[115]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9121,7 +9295,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{115}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListClientsResponse) GetUsers() []*ClientUsage {
@@ -9182,7 +9356,7 @@ type ClientUsage struct {
 
 func (x *ClientUsage) Reset() {
 	*x = ClientUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[116]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9194,7 +9368,7 @@ func (x *ClientUsage) String() string {
 func (*ClientUsage) ProtoMessage() {}
 
 func (x *ClientUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[116]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9207,7 +9381,7 @@ func (x *ClientUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
 func (*ClientUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{116}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ClientUsage) GetUser() string {
@@ -9700,13 +9874,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
 	"\bactivity\x18Q \x01(\bR\bactivity\x12:\n" +
 	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\x124\n" +
-	"\x16await_metadata_applied\x18S \x01(\x04R\x14awaitMetadataApplied\"\xcb\r\n" +
+	"\x16await_metadata_applied\x18S \x01(\x04R\x14awaitMetadataApplied\"\x92\x0e\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
 	"\breplicas\x18\x03 \x03(\v2\x1b.multiraft.v1.ReplicaStatusR\breplicas\x12)\n" +
 	"\x10metadata_applied\x18\x04 \x01(\x04R\x0fmetadataApplied\x126\n" +
-	"\bfindings\x18\x05 \x03(\v2\x1a.multiraft.v1.HealthReasonR\bfindings\x12\x14\n" +
+	"\bfindings\x18\x05 \x03(\v2\x1a.multiraft.v1.HealthReasonR\bfindings\x12E\n" +
+	"\x10controller_notes\x18_ \x03(\v2\x1a.multiraft.v1.HealthReasonR\x0fcontrollerNotes\x12\x14\n" +
 	"\x05hears\x18\x06 \x03(\x04R\x05hears\x12\x16\n" +
 	"\x06misses\x18\a \x03(\x04R\x06misses\x126\n" +
 	"\n" +
@@ -9902,7 +10077,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"E\n" +
 	"\x0fPinnedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xd9\x03\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\"\x93\x05\n" +
 	"\x1bDescribeRebalancingResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x19\n" +
 	"\bhas_plan\x18\x02 \x01(\bR\ahasPlan\x12\x17\n" +
@@ -9914,7 +10089,19 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x06pinned\x18\b \x03(\v2\x1d.multiraft.v1.PinnedPartitionR\x06pinned\x12!\n" +
 	"\fpinned_count\x18\t \x01(\rR\vpinnedCount\x12:\n" +
 	"\tsuggested\x18\n" +
-	" \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\tsuggested\"V\n" +
+	" \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\tsuggested\x12B\n" +
+	"\x0eleader_traffic\x18\v \x03(\v2\x1b.multiraft.v1.LeaderTrafficR\rleaderTraffic\x12J\n" +
+	"\x11planned_transfers\x18\f \x03(\v2\x1d.multiraft.v1.PlannedTransferR\x10plannedTransfers\x12(\n" +
+	"\x10transfer_wait_ms\x18\r \x01(\x03R\x0etransferWaitMs\"R\n" +
+	"\rLeaderTraffic\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12(\n" +
+	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\"\xa5\x01\n" +
+	"\x0fPlannedTransfer\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
+	"\tfrom_node\x18\x03 \x01(\x04R\bfromNode\x12\x17\n" +
+	"\ato_node\x18\x04 \x01(\x04R\x06toNode\x12(\n" +
+	"\x10bytes_per_second\x18\x05 \x01(\x04R\x0ebytesPerSecond\"V\n" +
 	"\x15SetRebalancingRequest\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12#\n" +
 	"\rspread_topics\x18\x02 \x01(\bR\fspreadTopics\"\x18\n" +
@@ -10126,7 +10313,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(RestoreState)(0),                       // 0: multiraft.v1.RestoreState
 	(ReplicaRole)(0),                        // 1: multiraft.v1.ReplicaRole
@@ -10229,32 +10416,34 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*AutomaticMoves)(nil),                  // 98: multiraft.v1.AutomaticMoves
 	(*PinnedPartition)(nil),                 // 99: multiraft.v1.PinnedPartition
 	(*DescribeRebalancingResponse)(nil),     // 100: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),           // 101: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),          // 102: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),          // 103: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),         // 104: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),          // 105: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),         // 106: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                     // 107: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),          // 108: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),         // 109: multiraft.v1.DropCorruptPackResponse
-	(*PartitionTiering)(nil),                // 110: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 111: multiraft.v1.RemoteStorageStatus
-	(*RemoteObject)(nil),                    // 112: multiraft.v1.RemoteObject
-	(*VerifyRemoteObjectsRequest)(nil),      // 113: multiraft.v1.VerifyRemoteObjectsRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 114: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageRequest)(nil),       // 115: multiraft.v1.ClaimRemoteStorageRequest
-	(*ClaimRemoteStorageResponse)(nil),      // 116: multiraft.v1.ClaimRemoteStorageResponse
-	(*FindRemoteObjectRequest)(nil),         // 117: multiraft.v1.FindRemoteObjectRequest
-	(*FindRemoteObjectResponse)(nil),        // 118: multiraft.v1.FindRemoteObjectResponse
-	(*ListClientsRequest)(nil),              // 119: multiraft.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),             // 120: multiraft.v1.ListClientsResponse
-	(*ClientUsage)(nil),                     // 121: multiraft.v1.ClientUsage
-	nil,                                     // 122: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 123: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 124: multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	nil,                                     // 125: multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
-	nil,                                     // 126: multiraft.v1.ClientUsage.RequestRatesEntry
+	(*LeaderTraffic)(nil),                   // 101: multiraft.v1.LeaderTraffic
+	(*PlannedTransfer)(nil),                 // 102: multiraft.v1.PlannedTransfer
+	(*SetRebalancingRequest)(nil),           // 103: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),          // 104: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),          // 105: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),         // 106: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),          // 107: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),         // 108: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                     // 109: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),          // 110: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),         // 111: multiraft.v1.DropCorruptPackResponse
+	(*PartitionTiering)(nil),                // 112: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 113: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 114: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 115: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 116: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 117: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 118: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 119: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 120: multiraft.v1.FindRemoteObjectResponse
+	(*ListClientsRequest)(nil),              // 121: multiraft.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),             // 122: multiraft.v1.ListClientsResponse
+	(*ClientUsage)(nil),                     // 123: multiraft.v1.ClientUsage
+	nil,                                     // 124: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 125: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 126: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	nil,                                     // 127: multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
+	nil,                                     // 128: multiraft.v1.ClientUsage.RequestRatesEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	11,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -10273,14 +10462,14 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	18,  // 13: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
 	17,  // 14: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
 	29,  // 15: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	122, // 16: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	124, // 16: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
 	18,  // 17: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	123, // 18: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	125, // 18: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
 	37,  // 19: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	37,  // 20: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	19,  // 21: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
 	18,  // 22: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	124, // 23: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	126, // 23: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
 	0,   // 24: multiraft.v1.TopicSummary.restore_state:type_name -> multiraft.v1.RestoreState
 	47,  // 25: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
 	50,  // 26: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
@@ -10291,140 +10480,143 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	59,  // 31: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
 	58,  // 32: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
 	57,  // 33: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	110, // 34: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	112, // 34: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
 	60,  // 35: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
 	61,  // 36: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	2,   // 37: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
 	56,  // 38: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
 	63,  // 39: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	119, // 40: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
+	121, // 40: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
 	56,  // 41: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
 	53,  // 42: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	3,   // 43: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	53,  // 44: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 45: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 46: multiraft.v1.NodeStatusResponse.queue_problems:type_name -> multiraft.v1.HealthReason
-	73,  // 47: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	71,  // 48: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	111, // 49: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	70,  // 50: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
-	69,  // 51: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
-	120, // 52: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
-	68,  // 53: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
-	53,  // 54: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
-	67,  // 55: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
-	66,  // 56: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
-	53,  // 57: multiraft.v1.NodeStatusResponse.access_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 58: multiraft.v1.NodeStatusResponse.finalization_holds:type_name -> multiraft.v1.HealthReason
-	72,  // 59: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	72,  // 60: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	125, // 61: multiraft.v1.EraseDeletedDataRequest.applied_indexes:type_name -> multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
-	50,  // 62: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	57,  // 63: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	53,  // 64: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	53,  // 65: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	53,  // 66: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	57,  // 67: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	4,   // 68: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	97,  // 69: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	98,  // 70: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	98,  // 71: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	98,  // 72: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	99,  // 73: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	98,  // 74: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
-	107, // 75: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	107, // 76: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	112, // 77: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	112, // 78: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	112, // 79: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	121, // 80: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	121, // 81: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	126, // 82: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	13,  // 83: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	20,  // 84: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	22,  // 85: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	24,  // 86: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	26,  // 87: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	28,  // 88: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	31,  // 89: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	33,  // 90: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	35,  // 91: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	38,  // 92: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	40,  // 93: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	42,  // 94: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	46,  // 95: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	49,  // 96: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	52,  // 97: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	55,  // 98: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	64,  // 99: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	78,  // 100: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	80,  // 101: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	82,  // 102: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	83,  // 103: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	86,  // 104: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	88,  // 105: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	90,  // 106: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	92,  // 107: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	94,  // 108: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	96,  // 109: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	101, // 110: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	74,  // 111: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	76,  // 112: multiraft.v1.AdminService.EraseDeletedData:input_type -> multiraft.v1.EraseDeletedDataRequest
-	103, // 113: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	113, // 114: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	117, // 115: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	115, // 116: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	105, // 117: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	108, // 118: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	7,   // 119: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	9,   // 120: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	119, // 121: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	5,   // 122: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
-	45,  // 123: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	21,  // 124: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	23,  // 125: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	25,  // 126: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	27,  // 127: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	30,  // 128: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	32,  // 129: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	34,  // 130: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	36,  // 131: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	39,  // 132: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	41,  // 133: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	43,  // 134: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	48,  // 135: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	51,  // 136: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	54,  // 137: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	62,  // 138: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	65,  // 139: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	79,  // 140: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	81,  // 141: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	85,  // 142: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	84,  // 143: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	87,  // 144: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	89,  // 145: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	91,  // 146: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	93,  // 147: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	95,  // 148: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	100, // 149: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	102, // 150: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	75,  // 151: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	77,  // 152: multiraft.v1.AdminService.EraseDeletedData:output_type -> multiraft.v1.EraseDeletedDataResponse
-	104, // 153: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	114, // 154: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	118, // 155: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	116, // 156: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	106, // 157: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	109, // 158: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	8,   // 159: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	12,  // 160: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	120, // 161: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	6,   // 162: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
-	123, // [123:163] is the sub-list for method output_type
-	83,  // [83:123] is the sub-list for method input_type
-	83,  // [83:83] is the sub-list for extension type_name
-	83,  // [83:83] is the sub-list for extension extendee
-	0,   // [0:83] is the sub-list for field type_name
+	53,  // 43: multiraft.v1.NodeStatusResponse.controller_notes:type_name -> multiraft.v1.HealthReason
+	3,   // 44: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	53,  // 45: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 46: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 47: multiraft.v1.NodeStatusResponse.queue_problems:type_name -> multiraft.v1.HealthReason
+	73,  // 48: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	71,  // 49: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	113, // 50: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	70,  // 51: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	69,  // 52: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
+	122, // 53: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
+	68,  // 54: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
+	53,  // 55: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
+	67,  // 56: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
+	66,  // 57: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
+	53,  // 58: multiraft.v1.NodeStatusResponse.access_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 59: multiraft.v1.NodeStatusResponse.finalization_holds:type_name -> multiraft.v1.HealthReason
+	72,  // 60: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	72,  // 61: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	127, // 62: multiraft.v1.EraseDeletedDataRequest.applied_indexes:type_name -> multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
+	50,  // 63: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	57,  // 64: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	53,  // 65: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	53,  // 66: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	53,  // 67: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	57,  // 68: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	4,   // 69: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	97,  // 70: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	98,  // 71: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	98,  // 72: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	98,  // 73: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	99,  // 74: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	98,  // 75: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	101, // 76: multiraft.v1.DescribeRebalancingResponse.leader_traffic:type_name -> multiraft.v1.LeaderTraffic
+	102, // 77: multiraft.v1.DescribeRebalancingResponse.planned_transfers:type_name -> multiraft.v1.PlannedTransfer
+	109, // 78: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	109, // 79: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	114, // 80: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	114, // 81: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	114, // 82: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	123, // 83: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	123, // 84: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	128, // 85: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	13,  // 86: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	20,  // 87: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	22,  // 88: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	24,  // 89: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	26,  // 90: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	28,  // 91: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	31,  // 92: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	33,  // 93: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	35,  // 94: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	38,  // 95: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	40,  // 96: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	42,  // 97: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	46,  // 98: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	49,  // 99: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	52,  // 100: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	55,  // 101: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	64,  // 102: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	78,  // 103: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	80,  // 104: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	82,  // 105: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	83,  // 106: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	86,  // 107: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	88,  // 108: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	90,  // 109: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	92,  // 110: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	94,  // 111: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	96,  // 112: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	103, // 113: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	74,  // 114: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	76,  // 115: multiraft.v1.AdminService.EraseDeletedData:input_type -> multiraft.v1.EraseDeletedDataRequest
+	105, // 116: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	115, // 117: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	119, // 118: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	117, // 119: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	107, // 120: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	110, // 121: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	7,   // 122: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	9,   // 123: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	121, // 124: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	5,   // 125: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
+	45,  // 126: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	21,  // 127: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	23,  // 128: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	25,  // 129: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	27,  // 130: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	30,  // 131: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	32,  // 132: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	34,  // 133: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	36,  // 134: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	39,  // 135: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	41,  // 136: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	43,  // 137: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	48,  // 138: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	51,  // 139: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	54,  // 140: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	62,  // 141: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	65,  // 142: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	79,  // 143: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	81,  // 144: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	85,  // 145: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	84,  // 146: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	87,  // 147: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	89,  // 148: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	91,  // 149: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	93,  // 150: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	95,  // 151: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	100, // 152: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	104, // 153: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	75,  // 154: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	77,  // 155: multiraft.v1.AdminService.EraseDeletedData:output_type -> multiraft.v1.EraseDeletedDataResponse
+	106, // 156: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	116, // 157: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	120, // 158: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	118, // 159: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	108, // 160: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	111, // 161: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	8,   // 162: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	12,  // 163: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	122, // 164: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	6,   // 165: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
+	126, // [126:166] is the sub-list for method output_type
+	86,  // [86:126] is the sub-list for method input_type
+	86,  // [86:86] is the sub-list for extension type_name
+	86,  // [86:86] is the sub-list for extension extendee
+	0,   // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -10454,14 +10646,14 @@ func file_multiraft_v1_admin_proto_init() {
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[98].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[100].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   122,
+			NumMessages:   124,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

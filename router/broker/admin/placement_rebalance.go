@@ -71,14 +71,33 @@ func (s *PlacementAdmin) DescribeRebalancing(
 		return resp, nil
 	}
 
-	wait := time.Duration(status.WaitTicks) * (s.deps.Config.ElectionTimeout / actors.ElectionTicksDefault)
+	tick := s.deps.Config.ElectionTimeout / actors.ElectionTicksDefault
+	wait := time.Duration(status.WaitTicks) * tick
 	resp.HasPlan, resp.WaitMs, resp.WaitingForNodes =
 		true, wait.Milliseconds(), inspect.NodeIDsToUint64(status.WaitingFor)
 	resp.Running = automaticMovesToAPI(meta, status.Running)
 	resp.Planned = automaticMovesToAPI(meta, status.Planned)
 	resp.Suggested = automaticMovesToAPI(meta, status.Suggested)
 	resp.Completed = &multiraftv1.AutomaticMoves{Count: uint32(status.CompletedMoves), Bytes: status.CompletedBytes}
+
+	for _, n := range status.LeaderTraffic {
+		resp.LeaderTraffic = append(resp.LeaderTraffic,
+			&multiraftv1.LeaderTraffic{NodeId: uint64(n.Node), BytesPerSecond: n.BytesPerSecond})
+	}
+	resp.PlannedTransfers = plannedTransfersToAPI(meta, status.Transfers)
+	resp.TransferWaitMs = (time.Duration(status.TransferWaitTicks) * tick).Milliseconds()
 	return resp, nil
+}
+
+// plannedTransfersToAPI omits the topics that were deleted after the plan was made.
+func plannedTransfersToAPI(meta *metadata.State, transfers []rebalance.Transfer) (list []*multiraftv1.PlannedTransfer) {
+	for _, t := range transfers {
+		if topic, partition, ok := meta.Partition(t.Group); ok {
+			list = append(list, &multiraftv1.PlannedTransfer{Topic: topic.GetName(), Partition: partition,
+				FromNode: uint64(t.From), ToNode: uint64(t.To), BytesPerSecond: t.BytesPerSecond})
+		}
+	}
+	return list
 }
 
 var moveReasonToAPI = map[metav1.MoveReason]multiraftv1.AutomaticMoveReason{

@@ -47,7 +47,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		c.offsetsTopicNotes(),
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),
 		c.lowReplicationNotes(), c.demotionNotes(),
-		c.leaderPreferenceNotes(),
+		c.leaderPreferenceNotes(), c.mergeNodeFindings((*multiraftv1.NodeStatusResponse).GetControllerNotes),
 		c.limitNotes(), c.failedLoginNotes(), c.identityProviderNotes(), c.invalidRecordNotes())
 
 	resp := &multiraftv1.ClusterHealthResponse{Reasons: slices.Concat(c.replicaProblems(), reasons), Notes: notes}

@@ -96,7 +96,11 @@ func (s *Collector) nodeStatus(
 
 	resp.Hears, resp.Misses = s.reachableAndDeadPeers()
 	for _, f := range s.backend.Findings() {
-		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{
+		list := &resp.Findings
+		if f.IsNote {
+			list = &resp.ControllerNotes
+		}
+		*list = append(*list, &multiraftv1.HealthReason{
 			Kind: f.Kind, NodeId: uint64(f.Node), GroupId: uint64(f.Group),
 			What: f.What, Why: f.Why, Try: f.Try, FullNodeId: uint64(f.FullNode),
 		})

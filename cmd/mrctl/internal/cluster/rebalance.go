@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,9 +25,10 @@ func newRebalanceCommand(o *cli.Options) *cobra.Command {
 	var pause, resume, spreadTopics bool
 	cmd := &cobra.Command{
 		Use:   "rebalance [--pause | --resume | --spread-topics]",
-		Short: "Show, pause or resume the automatic moves that balance replicas",
+		Short: "Show, pause or resume the automatic moves that balance the nodes",
 		Long: `Show the plan and the progress of automatic rebalancing, which spreads replicas over
 racks, moves them off full disks, and evens out each topic and the nodes' totals.
+It also transfers leaders away from a node whose traffic stays well above its share.
 
 Rebalancing is on in a new cluster. In a cluster that was upgraded from an earlier
 release, it can be off until you pass --resume. The plan is shown in either case. Such
@@ -92,6 +94,23 @@ type rebalanceStatus struct {
 	CompletedMoves        moveTotals        `json:"completed"`
 	PinnedPartitions      []pinnedPartition `json:"pinned"`
 	PinnedPartitionCount  uint32            `json:"pinned_count"`
+
+	LeaderTraffic             []leaderTraffic   `json:"leader_traffic"`
+	PlannedTransfers          []plannedTransfer `json:"planned_transfers"`
+	MillisUntilTransfersStart int64             `json:"transfer_wait_ms"`
+}
+
+type leaderTraffic struct {
+	NodeID         uint64 `json:"node"`
+	BytesPerSecond uint64 `json:"bytes_per_second"`
+}
+
+type plannedTransfer struct {
+	Topic          string `json:"topic"`
+	Partition      uint32 `json:"partition"`
+	SourceNodeID   uint64 `json:"from"`
+	TargetNodeID   uint64 `json:"to"`
+	BytesPerSecond uint64 `json:"bytes_per_second"`
 }
 
 type moveTotals struct {
@@ -134,8 +153,20 @@ func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceSt
 		CompletedMoves:        newAutomaticMoves(r.GetCompleted()).moveTotals,
 		PinnedPartitions:      []pinnedPartition{},
 		PinnedPartitionCount:  r.GetPinnedCount(),
+
+		LeaderTraffic:             []leaderTraffic{},
+		PlannedTransfers:          []plannedTransfer{},
+		MillisUntilTransfersStart: r.GetTransferWaitMs(),
 	}
 
+	for _, n := range r.GetLeaderTraffic() {
+		s.LeaderTraffic = append(s.LeaderTraffic, leaderTraffic{n.GetNodeId(), n.GetBytesPerSecond()})
+	}
+	for _, t := range r.GetPlannedTransfers() {
+		s.PlannedTransfers = append(s.PlannedTransfers, plannedTransfer{
+			t.GetTopic(), t.GetPartition(), t.GetFromNode(), t.GetToNode(), t.GetBytesPerSecond(),
+		})
+	}
 	for _, p := range r.GetPinned() {
 		s.PinnedPartitions = append(s.PinnedPartitions, pinnedPartition{p.GetTopic(), p.GetPartition()})
 	}
@@ -153,14 +184,14 @@ func newAutomaticMoves(list *multiraftv1.AutomaticMoves) automaticMoves {
 	return all
 }
 
-// describeState returns a phrase for the user that describes what replica rebalancing is doing or
+// describeState returns a phrase for the user that describes what rebalancing is doing or
 // waiting for.
 func (s *rebalanceStatus) describeState() string {
 	switch {
 	case !s.HasPlan:
 		return "no plan yet, because the metadata leader is new or unreachable"
 	case s.PlannedMoves.Count == 0 && s.RunningMoves.Count == 0:
-		return "nothing to move"
+		return s.describeTransfers()
 	case s.PlannedMoves.Count == 0:
 		return "moving replicas"
 	case !s.Enabled:
@@ -168,10 +199,34 @@ func (s *rebalanceStatus) describeState() string {
 	case len(s.WaitingForNodes) > 0:
 		return fmt.Sprintf("waiting for nodes %v, which are unreachable or stopping", s.WaitingForNodes)
 	case s.MillisUntilMovesStart > 0:
-		wait := (time.Duration(s.MillisUntilMovesStart)*time.Millisecond + time.Second - 1).Truncate(time.Second)
-		return fmt.Sprintf("moves start in %v, unless a node joins, restarts or goes down", wait)
+		return fmt.Sprintf("moves start in %v, unless a node joins, restarts or goes down",
+			roundUpToSeconds(s.MillisUntilMovesStart))
 	}
 	return "moving replicas"
+}
+
+func (s *rebalanceStatus) describeTransfers() string {
+	switch {
+	case len(s.PlannedTransfers) == 0:
+		return "nothing to move"
+	case !s.Enabled:
+		return "paused; to even out the leaders' traffic, run mrctl cluster rebalance --resume"
+	}
+	return fmt.Sprintf("leaders move in %v, if their traffic stays uneven",
+		roundUpToSeconds(s.MillisUntilTransfersStart))
+}
+
+func roundUpToSeconds(millis int64) time.Duration {
+	return (time.Duration(millis)*time.Millisecond + time.Second - 1).Truncate(time.Second)
+}
+
+func (s *rebalanceStatus) describeLeaderTraffic() string {
+	var nodes []string
+	for _, n := range s.LeaderTraffic {
+		nodes = append(nodes, fmt.Sprintf("%s/s on node %d", units.FormatRoundedSize(float64(n.BytesPerSecond)),
+			n.NodeID))
+	}
+	return cmp.Or(strings.Join(nodes, ", "), "not measured yet")
 }
 
 func (s *rebalanceStatus) writeText(w io.Writer) {
@@ -184,6 +239,7 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 	if s.HasPlan {
 		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n",
 			s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
+		fmt.Fprintf(w, "Leader traffic:\t%s\n", s.describeLeaderTraffic())
 	}
 
 	if s.SuggestedMoves.Count > 0 {
@@ -207,6 +263,14 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 		s.RunningMoves.writeRows(w, "running")
 		s.PlannedMoves.writeRows(w, "planned")
 		s.SuggestedMoves.writeRows(w, "suggested")
+	}
+
+	if len(s.PlannedTransfers) > 0 {
+		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tLEADER\tNEXT-LEADER\tTRAFFIC")
+	}
+	for _, t := range s.PlannedTransfers {
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s/s\n", t.Topic, t.Partition, t.SourceNodeID, t.TargetNodeID,
+			units.FormatRoundedSize(float64(t.BytesPerSecond)))
 	}
 }
 

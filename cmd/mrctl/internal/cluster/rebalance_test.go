@@ -39,6 +39,27 @@ func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 	}
 }
 
+func TestRebalanceTextExplainsTransfers(t *testing.T) {
+	var out strings.Builder
+	newRebalanceStatus(&multiraftv1.DescribeRebalancingResponse{
+		Enabled: true, HasPlan: true, TransferWaitMs: 39_500,
+		LeaderTraffic: []*multiraftv1.LeaderTraffic{{NodeId: 1, BytesPerSecond: 3 << 20}, {NodeId: 2}},
+		PlannedTransfers: []*multiraftv1.PlannedTransfer{
+			{Topic: "t", Partition: 7, FromNode: 1, ToNode: 2, BytesPerSecond: 1 << 20},
+		},
+	}).writeText(&out)
+
+	for _, want := range []string{
+		"State:\tleaders move in 40s, if their traffic stays uneven\n",
+		"Leader traffic:\t3 MiB/s on node 1, 0 B/s on node 2\n",
+		"t\t7\t1\t2\t1 MiB/s\n",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("writeText() output lacks %q:\n%s", want, &out)
+		}
+	}
+}
+
 func TestRebalanceDescribesEachState(t *testing.T) {
 	var s rebalanceStatus
 	for _, step := range []struct {
@@ -47,6 +68,7 @@ func TestRebalanceDescribesEachState(t *testing.T) {
 	}{
 		{func() {}, "no plan yet"},
 		{func() { s.HasPlan = true }, "nothing to move"},
+		{func() { s.PlannedTransfers = make([]plannedTransfer, 1) }, "paused; to even out"},
 		{func() { s.PlannedMoves.Count = 1 }, "paused"},
 		{func() { s.Enabled = true }, "moving replicas"},
 		{func() { s.MillisUntilMovesStart = 89_100 }, "moves start in 1m30s"},

@@ -2076,6 +2076,8 @@ type NodeReport struct {
 	Delays []*PeerDelay `protobuf:"bytes,14,rep,name=delays,proto3" json:"delays,omitempty"`
 	// True if the controller must not finalize an upgrade by itself.
 	HoldsFinalization bool `protobuf:"varint,15,opt,name=holds_finalization,json=holdsFinalization,proto3" json:"holds_finalization,omitempty"`
+	// True if the node sets LedGroup.client_bytes, which releases before 0.7.0 do not.
+	CountsClientBytes bool `protobuf:"varint,16,opt,name=counts_client_bytes,json=countsClientBytes,proto3" json:"counts_client_bytes,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2211,6 +2213,13 @@ func (x *NodeReport) GetDelays() []*PeerDelay {
 func (x *NodeReport) GetHoldsFinalization() bool {
 	if x != nil {
 		return x.HoldsFinalization
+	}
+	return false
+}
+
+func (x *NodeReport) GetCountsClientBytes() bool {
+	if x != nil {
+		return x.CountsClientBytes
 	}
 	return false
 }
@@ -2464,6 +2473,9 @@ type LedGroup struct {
 	Copies []*ReplicaCopy `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
 	// True if workers hold records of a queue.
 	HasLockedJobs bool `protobuf:"varint,33,opt,name=has_locked_jobs,json=hasLockedJobs,proto3" json:"has_locked_jobs,omitempty"`
+	// Bytes of records that clients have appended to this replica or read from it. Only the difference
+	// between two reports of one term is meaningful.
+	ClientBytes   uint64 `protobuf:"varint,34,opt,name=client_bytes,json=clientBytes,proto3" json:"client_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2580,6 +2592,13 @@ func (x *LedGroup) GetHasLockedJobs() bool {
 		return x.HasLockedJobs
 	}
 	return false
+}
+
+func (x *LedGroup) GetClientBytes() uint64 {
+	if x != nil {
+		return x.ClientBytes
+	}
+	return 0
 }
 
 // ReplicaCopy describes one leader's work on the copy of a replica.
@@ -3591,7 +3610,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"entryBytes\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x127\n" +
-	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\x97\x05\n" +
+	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\xc7\x05\n" +
 	"\n" +
 	"NodeReport\x12-\n" +
 	"\x03led\x18\x01 \x03(\v2\x1b.multiraft.raft.v1.LedGroupR\x03led\x128\n" +
@@ -3610,7 +3629,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\x120\n" +
 	"\x14lacks_remote_storage\x18\r \x01(\bR\x12lacksRemoteStorage\x124\n" +
 	"\x06delays\x18\x0e \x03(\v2\x1c.multiraft.raft.v1.PeerDelayR\x06delays\x12-\n" +
-	"\x12holds_finalization\x18\x0f \x01(\bR\x11holdsFinalization\"\xf8\x01\n" +
+	"\x12holds_finalization\x18\x0f \x01(\bR\x11holdsFinalization\x12.\n" +
+	"\x13counts_client_bytes\x18\x10 \x01(\bR\x11countsClientBytes\"\xf8\x01\n" +
 	"\tPeerDelay\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rround_trip_ms\x18\x02 \x01(\rR\vroundTripMs\x12#\n" +
@@ -3627,7 +3647,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xcc\x03\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xef\x03\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -3641,7 +3661,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\x12O\n" +
 	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\x126\n" +
 	"\x06copies\x18  \x03(\v2\x1e.multiraft.raft.v1.ReplicaCopyR\x06copies\x12&\n" +
-	"\x0fhas_locked_jobs\x18! \x01(\bR\rhasLockedJobs\"\x90\x01\n" +
+	"\x0fhas_locked_jobs\x18! \x01(\bR\rhasLockedJobs\x12!\n" +
+	"\fclient_bytes\x18\" \x01(\x04R\vclientBytes\"\x90\x01\n" +
 	"\vReplicaCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
