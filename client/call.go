@@ -87,6 +87,7 @@ var readOnlyRPCs = map[string]bool{
 	multiraftv1.AdminService_FindCorruptPack_FullMethodName:                true,
 	multiraftv1.AdminService_GetTrace_FullMethodName:                       true,
 	multiraftv1.AdminService_ListClients_FullMethodName:                    true,
+	multiraftv1.AdminService_DescribeTraffic_FullMethodName:                true,
 	multiraftv1.AdminService_DescribeRegistry_FullMethodName:               true,
 	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName:          true,
 	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName:       true,

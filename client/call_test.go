@@ -33,6 +33,7 @@ var changingRPCs = []string{
 	multiraftv1.AdminService_AlterClusterDefaults_FullMethodName,
 	multiraftv1.AdminService_UnblockAutoCreate_FullMethodName,
 	multiraftv1.AdminService_BlockAutoCreate_FullMethodName,
+	multiraftv1.AdminService_RecordTopicUse_FullMethodName,
 	multiraftv1.AdminService_RegisterNode_FullMethodName,
 	multiraftv1.AdminService_JoinNode_FullMethodName,
 	multiraftv1.AdminService_DrainNode_FullMethodName,

@@ -38,3 +38,17 @@ func (c *Client) ListClients(
 ) (*multiraftv1.ListClientsResponse, error) {
 	return callRPC(ctx, &c.rpcClient, "list clients", multiraftv1.AdminServiceClient.ListClients, req)
 }
+
+// DescribeTraffic returns the sizes, rates and last use of the topics that the caller may describe.
+func (c *Client) DescribeTraffic(
+	ctx context.Context, req *multiraftv1.DescribeTrafficRequest,
+) (*multiraftv1.DescribeTrafficResponse, error) {
+	return callRPC(ctx, &c.rpcClient, "describe the traffic", multiraftv1.AdminServiceClient.DescribeTraffic, req)
+}
+
+// ListQuotas is like [Client.ListUsers], but a user who may not describe the cluster gets the quotas that
+// can apply to it.
+func (c *Client) ListQuotas(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+	return callRPC(ctx, &c.rpcClient, "list quotas", multiraftv1.AccessServiceClient.ListUsers,
+		&multiraftv1.ListUsersRequest{AcceptsOwnQuotas: true})
+}

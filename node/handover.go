@@ -49,6 +49,7 @@ func (n *Node) Handover(ctx context.Context) error {
 	}
 
 	n.core.Leave()
+	n.saveTopicUse(ctx, true)
 	begin := time.Now()
 	moved := 0
 	var lastErr error

@@ -28,6 +28,7 @@ func (f *nodeMetrics) collectMetrics() []*metrics.Metric {
 	s.AddCounters(rackCounters)
 	f.addGauges(s)
 	f.addSchemaValidationCounters(s)
+	f.addTrafficCounters(s)
 	return s.Sorted()
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker/health"
 	"github.com/multiraftd/multiraftd/router/broker/lag"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -42,6 +43,7 @@ type scrapeSnapshot struct {
 	routingTable *dispatch.Table // nil until the node has started its replicas
 	liveness     *dispatch.Liveness
 	replicas     []scrapedReplica
+	topics       []*topicSum
 	remoteStatus *multiraftv1.RemoteStorageStatus // nil without remote storage
 	limits       []*multiraftv1.LimitUsage
 	busiestUsers []*multiraftv1.ClientUsage
@@ -99,6 +101,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 		s.replicas = append(s.replicas, scrapedReplica{g, h.Status.Load(), h.Status.Waiting()})
 		s.addReplicaToTotals(&s.replicas[len(s.replicas)-1])
 	}
+	s.topics = s.sumTopics(traffic.TopicsMax)
 	return s
 }
 
@@ -486,7 +489,7 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"group_mailbox_messages",
 		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
-}, mirrorGauges, queueGauges, tieringGauges, limitGauges, clientGauges)
+}, mirrorGauges, queueGauges, tieringGauges, limitGauges, clientGauges, topicGauges)
 
 func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.broker.Admission.InFlight()

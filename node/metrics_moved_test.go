@@ -42,6 +42,7 @@ var metricsTestedElsewhere = map[string]string{
 		"TestLagIncludesOpenTransaction",
 
 	"remote_backlog_bytes":           "metrics_storage_test.go TestRemoteStorageMetrics",
+	"topic_remote_bytes":             "metrics_storage_test.go TestRemoteStorageMetrics",
 	"remote_bytes":                   "metrics_storage_test.go TestRemoteStorageMetrics",
 	"remote_deleted_objects_total":   "metrics_storage_test.go TestRemoteStorageMetrics",
 	"remote_failed_steps_total":      "metrics_storage_test.go TestRemoteStorageMetrics",
@@ -106,6 +107,7 @@ var metricsTestedElsewhere = map[string]string{
 	"rebalance_moves":                       "../cmd/mrctl/rebalance_test.go TestRebalanceCommands",
 	"rebalance_bytes":                       "../cmd/mrctl/rebalance_test.go TestRebalanceCommands",
 	"kafka_requests_total":                  "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
+	"kafka_request_duration_seconds":        "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
 	"kafka_errors_total":                    "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
 	"kafka_rack_fetched_bytes_total":        "../router/kafka/fetch_rack_test.go TestFetchFromFollower",
 	"kafka_rebalances_total":                "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",

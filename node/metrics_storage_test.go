@@ -44,7 +44,7 @@ func TestRemoteStorageMetrics(t *testing.T) {
 		}
 
 		wantIncrease(func() { c.produce(100) }, "remote_bytes", "remote_uploaded_bytes_total",
-			"remote_uploaded_objects_total", "remote_offloaded_objects_total")
+			"remote_uploaded_objects_total", "remote_offloaded_objects_total", "topic_remote_bytes")
 		c.awaitAllRemote()
 
 		wantIncrease(func() {

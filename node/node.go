@@ -523,6 +523,7 @@ func (n *Node) durationToTicks(d time.Duration) int {
 
 func (n *Node) startLoopsAndServers(context.Context) error {
 	n.backgroundLoops.Go(func() { n.tickLoop(n.backgroundLoopCtx) })
+	n.backgroundLoops.Go(func() { n.trafficLoop(n.backgroundLoopCtx) })
 	n.backgroundLoops.Go(func() { n.registrationLoop(n.backgroundLoopCtx, n.clock.startTime) })
 	n.startAccessControl()
 	n.startIdentityProviderLoops()

@@ -209,6 +209,8 @@ const (
 	FeatureRequestedTruncation = Feature(Version12)
 	// FeatureConsoleSessions stores the key of the console's sessions and the sign-outs in the metadata.
 	FeatureConsoleSessions = Feature(Version12)
+	// FeatureTopicUse stores the last producers and consumers of each topic in the metadata.
+	FeatureTopicUse = Feature(Version12)
 	// FeatureFollowingDefaults makes the replication factor of topics rise when nodes join, and their
 	// inherited retention when a default is raised. An earlier build would leave the topics unchanged.
 	FeatureFollowingDefaults = Feature(Version12)

@@ -45,7 +45,7 @@ const (
 	Defaults       Kind = "cluster-wide defaults"
 	ProducerState  Kind = "producer state"
 	ClusterMembers Kind = "nodes and replica placement"
-	Sessions       Kind = "members of consumer groups, and open transactions"
+	Sessions       Kind = "members of consumer groups, open transactions, and the last use of topics"
 	Administration Kind = "deleted topics, and the state of administrative commands"
 )
 

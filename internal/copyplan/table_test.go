@@ -55,7 +55,7 @@ var storedAs = map[Kind]string{
 		Committed: retention_ms
 		partition: transactionKeySpace
 		partitionState: transactions
-		metadata: consoleSessionKeySpace`,
+		metadata: consoleSessionKeySpace topicUseKeySpace`,
 	Administration: `metadata: allocatorKeySpace versionKeySpace deletedTopicKeySpace autoCreateBlockKeySpace
 		remoteStorageKeySpace purgedTopicKeySpace
 		coordinator: uptimeKeySpace

@@ -66,6 +66,15 @@ func FormatSize(bytes int64) string {
 	return FormatCount(bytes, "byte")
 }
 
+// FormatSizeAsWord is like FormatSize, but has no space, and no unit for plain bytes.
+func FormatSizeAsWord(bytes int64) string {
+	number, unit, _ := strings.Cut(FormatSize(bytes), " ")
+	if strings.HasPrefix(unit, "byte") {
+		return number
+	}
+	return number + unit
+}
+
 // FormatRoundedSize formats a size with a binary unit and at most three digits.
 func FormatRoundedSize(bytes float64) string {
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {

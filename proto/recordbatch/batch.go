@@ -246,6 +246,15 @@ func OffsetCount(b []byte) int64 {
 	return int64(int32(binary.BigEndian.Uint32(b[lastOffsetDeltaAt:]))) + 1
 }
 
+// RecordCount returns how many records a consumer gets from b: none from a control batch, or from a
+// batch that is cut short.
+func RecordCount(b []byte) int {
+	if _, isWhole := Size(b); !isWhole || binary.BigEndian.Uint16(b[attributesAt:])&controlFlag != 0 {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(b[recordCountAt:]))
+}
+
 // SetMaxTimestamp sets the maximum timestamp of b in place and updates the checksum. Offset lookups
 // by timestamp rely on this header field. b must have passed Check.
 func SetMaxTimestamp(b []byte, millis int64) {

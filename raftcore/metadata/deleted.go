@@ -105,6 +105,7 @@ func (m *topicCommandHandler) purgeDeletedTopic(d *metav1.DeletedTopic, b *store
 	m.state = withoutDeletedTopic(m.state, d)
 	b.Delete(m.storeKeyForIDs(deletedTopicKeySpace, d.GetTopic().GetTopicId()))
 	m.dropShareSubscriptions(d.GetTopic(), b)
+	m.dropTopicUse(d.GetTopic(), b)
 	m.scheduleObjectDeletion(d.GetTopic(), b)
 }
 

@@ -46,6 +46,7 @@ const (
 	purgedTopicKeySpace    = 17
 	clientQuotaKeySpace    = 18 // since Version11
 	consoleSessionKeySpace = 19 // since Version12
+	topicUseKeySpace       = 20 // since Version12
 
 	formatVersion = 1
 )
@@ -240,6 +241,8 @@ func (m *StateMachine) applyCommandSinceVersion8(
 		return m.expireIdleState(c.ExpireIdleState, entryVersion, b)
 	case *metav1.Command_SetSessionKey:
 		return m.setSessionKey(c.SetSessionKey, entryVersion, b)
+	case *metav1.Command_RecordTopicUse:
+		return m.recordTopicUse(c.RecordTopicUse, entryVersion, b)
 	case *metav1.Command_SignOut:
 		return m.signOut(c.SignOut, entryVersion, b)
 	case *metav1.Command_SetRemoteStorage, *metav1.Command_DatePurgedTopic, *metav1.Command_ForgetPurgedTopic:

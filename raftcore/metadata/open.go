@@ -42,6 +42,7 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 		{aclKeySpace, m.loadACL},
 		{clientQuotaKeySpace, m.loadClientQuota},
 		{consoleSessionKeySpace, m.loadConsoleSessions},
+		{topicUseKeySpace, m.loadTopicUse},
 	} {
 		if part.space == partitionKeySpace {
 			// loadPartition looks up partitions by Raft group ID, so the ID ranges must be loaded

@@ -53,6 +53,8 @@ type State struct {
 	remoteStorage          *metav1.RemoteStorage   // nil until a topic is tiered
 	purgedTopics           []*metav1.PurgedTopic   // sorted by ID
 	consoleSessions        *metav1.ConsoleSessions // nil until the first command for it
+	// topicClients holds the last uses by topic ID, also of the topics that can be undeleted.
+	topicClients sortedmap.Map[uint64, []*metav1.TopicClient]
 }
 
 // EmptyState returns the state before the first command.

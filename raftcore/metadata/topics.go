@@ -296,6 +296,7 @@ func (m *topicCommandHandler) removeTopic(
 		m.retainForUndelete(t, c, entryVersion, b)
 	} else {
 		m.dropShareSubscriptions(t, b)
+		m.dropTopicUse(t, b)
 		m.scheduleObjectDeletion(t, b)
 	}
 

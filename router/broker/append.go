@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/broker/lag"
 	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/broker/transactions"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/outcome"
@@ -43,6 +44,11 @@ type InFlightAppend struct {
 	// stateMachineResult is extra data that the partition's state machine returned for the append,
 	// such as the log append time. BuildReceipt sets it.
 	stateMachineResult any
+
+	// The batch counts as the client's traffic once it is acknowledged.
+	tracker        *traffic.Tracker
+	client         traffic.Client
+	bytes, records uint32
 }
 
 // backpressureMode selects what happens to an append when its user is over quota or the node is
@@ -153,6 +159,8 @@ func (s *Appender) prepareAppend(
 		return err
 	}
 
+	a.tracker, a.client = s.deps.Traffic, traffic.ClientOf(ctx)
+	a.bytes, a.records = uint32(len(batch.bytesAsSent)), uint32(batch.header.Count)
 	a.Msg.Command = partition.NewAppend(stored, partition.AppendOptions{
 		KeepOffsets:   batch.keepsOriginalOffsets,
 		BaseOffset:    batch.baseOffsetAsSent,
@@ -201,6 +209,7 @@ func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult
 	receipt, err := receiptFromResult(a.Replica, partition, res)
 	if err == nil {
 		lag.RecordTracedAppend(a.Replica, a.Span, receipt)
+		a.tracker.Count(a.Replica, a.client, traffic.Counts{BytesIn: uint64(a.bytes), RecordsIn: uint64(a.records)})
 	}
 	return receipt, err
 }

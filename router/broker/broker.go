@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/remote"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/broker/sectioncache"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/broker/transactions"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -49,6 +50,7 @@ type Broker struct {
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
 	Usage          *usage.Tracker
+	Traffic        *traffic.Tracker
 	InvalidRecords *invalidrecords.Tracker
 	Logins         *logins.Limiter
 	RemoteMonitor  *remote.Monitor // nil if the node has no remote storage
@@ -114,6 +116,7 @@ func New(cfg request.Config) *Broker {
 		Admission:              d.Admission,
 		ResponseBuffer:         responseBuffer,
 		Usage:                  d.Usage,
+		Traffic:                d.Traffic,
 		InvalidRecords:         d.InvalidRecords,
 		Logins:                 d.Logins,
 		LagMonitor:             monitor,

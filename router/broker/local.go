@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/broker/logins"
 	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -77,6 +78,9 @@ func (d *Local) Alive(n raftcore.NodeID) bool { return d.deps.Alive(n) }
 
 // Usage returns the tracker of the clients' load. The caller must record its requests there.
 func (d *Local) Usage() *usage.Tracker { return d.deps.Usage }
+
+// CountSent adds the records of a response to the traffic of a client.
+func (d *Local) CountSent(client traffic.Client, c *Records) { d.broker.Reader.countSent(client, c) }
 
 // Logins returns the limiter through which the caller must check passwords.
 func (d *Local) Logins() *logins.Limiter { return d.deps.Logins }

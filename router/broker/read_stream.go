@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/lag"
 	"github.com/multiraftd/multiraftd/router/broker/request"
 	"github.com/multiraftd/multiraftd/router/broker/sectioncache"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -346,6 +347,7 @@ func (r *readCursor) streamChunks() error {
 
 		r.nextOffset = chunk.Next
 		r.countRackBytes(chunk.Batches)
+		r.reader.countSent(traffic.ClientOf(r.ctx), &chunk)
 		if err := r.sink.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package grpcapi
 
 import (
 	"bytes"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,7 +22,10 @@ func mutationQuota(rate float64) *v1.AlterQuotaRequest {
 func (r *rpcErrorFixture) addClientQuotaCases() {
 	r.addReplicaErrorCases(r.bind(mutationQuota(0)))
 	r.addRequests(reason.InvalidArgument, &v1.AlterQuotaRequest{}, mutationQuota(-1),
-		&v1.ListClientsRequest{Sort: "color"}, &v1.ListClientsRequest{Limit: 1001})
+		&v1.ListClientsRequest{Sort: "color"}, &v1.ListClientsRequest{Limit: 1001},
+		&v1.RecordTopicUseRequest{Clients: []*v1.TopicClient{{User: strings.Repeat("u", 4096)}}})
+	r.addRequests(reason.UnknownTopic, &v1.DescribeTrafficRequest{Topic: "none"})
+	r.addReplicaErrorCases(r.bind(&v1.RecordTopicUseRequest{}))
 
 	setRate := func(rate float64) {
 		before := r.core.Table().Meta.Access()

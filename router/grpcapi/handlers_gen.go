@@ -204,6 +204,20 @@ func (s *Services) ListClients(
 	return callBroker(ctx, req, s.broker.StatusReporter.ListClients)
 }
 
+// DescribeTraffic implements AdminService.DescribeTraffic.
+func (s *Services) DescribeTraffic(
+	ctx context.Context, req *multiraftv1.DescribeTrafficRequest,
+) (*multiraftv1.DescribeTrafficResponse, error) {
+	return callBroker(ctx, req, s.broker.StatusReporter.DescribeTraffic)
+}
+
+// RecordTopicUse implements AdminService.RecordTopicUse.
+func (s *Services) RecordTopicUse(
+	ctx context.Context, req *multiraftv1.RecordTopicUseRequest,
+) (*multiraftv1.RecordTopicUseResponse, error) {
+	return callBroker(ctx, req, s.broker.TopicAdmin.RecordTopicUse)
+}
+
 // NodeStatus implements AdminService.NodeStatus.
 func (s *Services) NodeStatus(
 	ctx context.Context, req *multiraftv1.NodeStatusRequest,

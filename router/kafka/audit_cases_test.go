@@ -22,6 +22,7 @@ var nonAdminRequests = map[string]string{
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		ListClients MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
+		DescribeTraffic RecordTopicUse
 		DescribeClusterDefaults DescribeRegistry FindCorruptPack VerifyRemoteObjects FindRemoteObject
 		ListMirrors CopyOffsets ReportMirrors
 		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge AcknowledgeBatch`,

@@ -418,10 +418,11 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.reservedBytes = r.reservedBytes
 	p.headerlessSASL = r.headerlessSASL
 	p.version = r.version
+	startedAt := time.Now()
 	defer func() {
 		p.callerCtx = c.authSession.callerCtx
 		p.closeAfterResponse = c.authSession.sasl.err != nil
-		p.usage = c.beginRequestUsage(r.key, requestPrefixBytes+len(r.body))
+		p.usage = c.beginRequestUsage(r.key, requestPrefixBytes+len(r.body), startedAt)
 	}()
 
 	if r.headerlessSASL {

@@ -10,33 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/raftcore/measure"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
-
-// countedAPIs lists the frequent request types, which have their own metric series. All others,
-// mostly admin requests, are counted as "other".
-var countedAPIs = [...]struct {
-	key   kmsg.Key
-	label string
-}{
-	{kmsg.Produce, "produce"},
-	{kmsg.Fetch, "fetch"},
-	{kmsg.ListOffsets, "list_offsets"},
-	{kmsg.Metadata, "metadata"},
-	{kmsg.ApiVersions, "api_versions"},
-	{kmsg.FindCoordinator, "find_coordinator"},
-	{kmsg.JoinGroup, "join_group"},
-	{kmsg.SyncGroup, "sync_group"},
-	{kmsg.Heartbeat, "heartbeat"},
-	{kmsg.LeaveGroup, "leave_group"},
-	{kmsg.OffsetCommit, "offset_commit"},
-	{kmsg.OffsetFetch, "offset_fetch"},
-	{kmsg.InitProducerID, "init_producer_id"},
-	{kmsg.ConsumerGroupHeartbeat, "consumer_group_heartbeat"},
-	{kmsg.ShareGroupHeartbeat, "share_group_heartbeat"},
-	{kmsg.ShareFetch, "share_fetch"},
-	{kmsg.ShareAcknowledge, "share_acknowledge"},
-}
 
 // countedErrorCodes lists the Kafka errors that have their own metric series, sorted by code. All
 // other errors are counted as "other".
@@ -55,8 +31,7 @@ const errorCounterArrayLen = 192
 type Counters struct {
 	OpenConnections atomic.Int64
 
-	// Indexed like countedAPIs; the last element counts all other APIs.
-	requestsByAPI [len(countedAPIs) + 1]atomic.Uint64
+	requests requestCounters
 	// Indexed by error code; index 0 counts the codes that are not in countedErrorCodes.
 	errorsByCode [errorCounterArrayLen]atomic.Uint64
 
@@ -68,11 +43,10 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	const requests, errors = "Kafka requests received by this node.",
 		"Errors returned to Kafka clients. Each partition, consumer group or topic that fails in a request " +
 			"counts as one error."
-	for i, k := range countedAPIs {
-		f("kafka_requests_total", "request", k.label, requests, c.requestsByAPI[i].Load())
-	}
+	c.eachRequestType(func(label string, count uint64, _ *measure.Durations) {
+		f("kafka_requests_total", "request", label, requests, count)
+	})
 
-	f("kafka_requests_total", "request", "other", requests, c.requestsByAPI[len(countedAPIs)].Load())
 	for _, e := range countedErrorCodes {
 		f("kafka_errors_total", "code", strings.ToLower(e.Message), errors, c.errorsByCode[e.Code].Load())
 	}
@@ -82,16 +56,6 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		"by whether the consumer is in the same rack as this node."
 	f("kafka_rack_fetched_bytes_total", "rack", "same", fetched, c.fetchedBytesSameRack.Load())
 	f("kafka_rack_fetched_bytes_total", "rack", "other", fetched, c.fetchedBytesOtherRack.Load())
-}
-
-func (c *Counters) countRequest(key kmsg.Key) {
-	for i := range countedAPIs {
-		if countedAPIs[i].key == key {
-			c.requestsByAPI[i].Add(1)
-			return
-		}
-	}
-	c.requestsByAPI[len(countedAPIs)].Add(1)
 }
 
 // countError returns the number of errors that it has counted.

@@ -47,16 +47,18 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 	}
 }
 
-func TestAdminRequestsCountedAsOther(t *testing.T) {
+func TestEveryRequestTypeHasItsOwnSeries(t *testing.T) {
 	var c Counters
 	for _, o := range supportedAPIs(new(listener)) {
 		c.countRequest(o.key)
 	}
 
-	one := c.counterValue("kafka_requests_total", "fetch")
-	others := c.counterValue("kafka_requests_total", "other")
-	if one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {
-		t.Errorf("kafka_requests_total = %d for fetch and %d for other, want 1 and the number of APIs "+
-			"without their own label", one, others)
+	for _, label := range []string{
+		"fetch", "api_versions", "init_producer_id", "consumer_group_heartbeat", "end_txn", "describe_acls",
+		"sasl_handshake", "alter_user_scram_credentials",
+	} {
+		if got := c.counterValue("kafka_requests_total", label); got != 1 {
+			t.Errorf("kafka_requests_total{%s} = %d, want 1", label, got)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/outgoing"
@@ -83,7 +84,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 
 	partitions := make([]kmsg.FetchResponseTopicPartition, 0, len(f.results))
 	var topic *fetchsession.Topic
-	firstOfTopic := 0
+	firstOfTopic, client := 0, traffic.ClientOf(ctx)
 	for i := range f.results {
 		r := &f.results[i]
 		if f.consumerLocation != rackIgnored {
@@ -110,6 +111,9 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		partitions = append(partitions, f.responsePartition(r, resp))
 		if r.deferred != nil {
 			resp.deferred = append(resp.deferred, deferredPart{read: r.deferred, partitionIndex: len(resp.records)})
+		}
+		if r.records != nil {
+			f.broker.CountSent(client, r.records)
 		}
 		resp.records = append(resp.records, r.records)
 		resp.Topics[len(resp.Topics)-1].Partitions = partitions[firstOfTopic:]

@@ -37,6 +37,7 @@ type largeProduce struct {
 	topics                    []kmsg.ProduceRequestTopic
 	unusedBuffer              []byte
 	reservedBytes, largeBytes int
+	startedAt                 time.Time
 	// unrecordedBytes is the part of the request that no started piece has counted as usage.
 	unrecordedBytes int
 
@@ -51,7 +52,7 @@ func (c *conn) serveLargeProduce(ctx context.Context, r rawRequest) error {
 	}
 
 	c.upload = upload{conn: c, lagMax: largeProduceLagMax}
-	l := &largeProduce{conn: c, ctx: ctx, unrecordedBytes: r.unreadBytes}
+	l := &largeProduce{conn: c, ctx: ctx, unrecordedBytes: r.unreadBytes, startedAt: time.Now()}
 	l.stream = produceStream{source: &c.upload, bytesLeft: r.unreadBytes, version: r.version}
 	if l.header = l.stream.readHeader(); l.stream.err == nil {
 		c.identifyClient(l.header.clientID, &l.header.request)
@@ -155,7 +156,7 @@ func (l *largeProduce) startPiece(isLast bool) {
 
 	ctx := l.authSession.callerCtx
 	buildResponse := l.listener.recordHandler.produce(ctx, l.conn, &piece)
-	usage := l.beginRequestUsage(kmsg.Produce, l.unrecordedBytes-l.stream.bytesLeft)
+	usage := l.beginRequestUsage(kmsg.Produce, l.unrecordedBytes-l.stream.bytesLeft, l.startedAt)
 	usage.isPiece, l.unrecordedBytes = !isLast, l.stream.bytesLeft
 	l.submit(pendingRequest{
 		correlationID: l.header.correlationID, version: piece.Version, flexibleHeader: piece.IsFlexible(),

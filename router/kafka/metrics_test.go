@@ -42,7 +42,7 @@ func TestMetricsCountKafkaActivity(t *testing.T) {
 		c.createTopic("t", 1)
 		names := []string{
 			"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups",
-			"kafka_group_members",
+			"kafka_group_members", "kafka_request_duration_seconds_count",
 		}
 		before := c.metricSums(1)
 

@@ -29,6 +29,7 @@ type requestUsage struct {
 	isPiece        bool // a piece of a large Produce request, other than the last
 	key            kmsg.Key
 	bytes          int
+	startedAt      time.Time
 	throttledUntil time.Time
 }
 
@@ -84,15 +85,19 @@ func (c *conn) recordConnect() {
 }
 
 // beginRequestUsage is called once a request has started, so its decompression has been charged.
-func (c *conn) beginRequestUsage(key kmsg.Key, bytes int) requestUsage {
-	if !c.usage.isStarted {
-		return requestUsage{}
+func (c *conn) beginRequestUsage(key kmsg.Key, bytes int, startedAt time.Time) requestUsage {
+	u := requestUsage{isRecorded: c.usage.isStarted, key: key, bytes: bytes, startedAt: startedAt}
+	if u.isRecorded {
+		u.throttledUntil = c.throttleForRequestQuota()
 	}
-	return requestUsage{isRecorded: true, key: key, bytes: bytes, throttledUntil: c.throttleForRequestQuota()}
+	return u
 }
 
 // recordRequest records a completed request. recordBytes is the part of responseBytes that is records.
 func (c *conn) recordRequest(ctx context.Context, u requestUsage, responseBytes, recordBytes, errors int) {
+	if !u.isPiece {
+		c.listener.server.Counters.observeRequest(u.key, u.startedAt)
+	}
 	if !u.isRecorded {
 		return
 	}

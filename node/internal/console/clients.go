@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -16,7 +17,10 @@ type clientsPage struct {
 	*multiraftv1.ListClientsResponse
 	Sort     string
 	Measures []string
+	Quotas   []quotaRow // those that can apply to a visitor who sees only its own load
 }
+
+type quotaRow struct{ Clients, Limits string }
 
 // serveClients serves the ranking of "mrctl top". The query runs as the visitor, and skips nodes that are
 // known to be down.
@@ -30,6 +34,26 @@ func (c *Console) serveClients(_ http.ResponseWriter, r *http.Request, v *visito
 		return nil, err
 	}
 
-	p := clientsPage{resp, sort, []string{"time", "requests", "bytes", "connections", "errors", "throttle"}}
+	p := clientsPage{resp, sort, []string{"time", "requests", "bytes", "connections", "errors", "throttle"}, nil}
+	if resp.GetOnlyUser() != "" {
+		if p.Quotas, err = c.ownQuotas(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return &pageToRender{templateName: "clients", title: "Clients", autoRefresh: true, templateData: p}, nil
+}
+
+func (c *Console) ownQuotas(ctx context.Context) (rows []quotaRow, err error) {
+	resp, err := c.accessClient.ListUsers(ctx, &multiraftv1.ListUsersRequest{AcceptsOwnQuotas: true})
+	table := accessspec.NewQuotaTable(resp)
+	for _, e := range table.Entities() {
+		var limits []string
+		for k := range accessspec.QuotaKeyCount {
+			if limit := table[e][k]; limit != 0 {
+				limits = append(limits, k.String()+"="+k.FormatLimit(limit))
+			}
+		}
+		rows = append(rows, quotaRow{e.String(), strings.Join(limits, ", ")})
+	}
+	return rows, err
 }

@@ -33,3 +33,21 @@ func TestClientsPageEscapesClientID(t *testing.T) {
 		r.assertPageContains(400, "Cannot rank clients by", "/clients?sort=color", nil)
 	})
 }
+
+func TestPagesShowTrafficAndClientsOfTopic(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		r.createTopic("orders")
+
+		ctx := metadata.AppendToOutgoingContext(r.ctx, "multiraft-client-id", "<b>x</b>")
+		_, err := r.client.AppendOnce(ctx, "orders", 0, client.Record{Value: make([]byte, 100_000)})
+		must(t, err)
+
+		r.assertPageContains(200, `&lt;b&gt;x&lt;/b&gt;</span></td><td data-label="User"><span class="name">ANONYMOUS`,
+			"/topic?name=orders&tab=activity", nil)
+		r.assertPageContains(200, `orders</a></td><td class="n" data-label="Partition">0</td>`, "/traffic", nil)
+		r.assertPageContains(200, " ago</span>", "/topics?sort=used", nil)
+	})
+}

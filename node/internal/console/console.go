@@ -63,6 +63,7 @@ type Console struct {
 	healthCache      resultCache[*multiraftv1.ClusterHealthResponse]
 	statsCache       resultCache[*clusterStats]
 	consumerLagCache resultCache[*consumerLags]
+	trafficCache     resultCache[map[uint64]*multiraftv1.TopicTraffic]
 	rebalancingCache resultCache[*multiraftv1.DescribeRebalancingResponse]
 	mirrorCache      resultCache[*multiraftv1.ListMirrorsResponse]
 	history          activityHistory
@@ -97,6 +98,7 @@ func New(cfg Config) *Console {
 	c.healthCache.fetch = c.fetchHealth
 	c.statsCache.fetch = c.fetchClusterStats
 	c.consumerLagCache.fetch = c.fetchConsumerLags
+	c.trafficCache.fetch = c.fetchTraffic
 	c.rebalancingCache.fetch = c.fetchRebalancing
 	c.mirrorCache.fetch = c.fetchMirrors
 
@@ -150,6 +152,7 @@ func (c *Console) housekeepingLoop() {
 		c.healthCache.expireIfUnused()
 		c.statsCache.expireIfUnused()
 		c.consumerLagCache.expireIfUnused()
+		c.trafficCache.expireIfUnused()
 		c.rebalancingCache.expireIfUnused()
 		c.mirrorCache.expireIfUnused()
 	}

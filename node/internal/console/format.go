@@ -39,6 +39,7 @@ var templateFuncs = template.FuncMap{
 
 	"rounded":     units.FormatRounded,
 	"roundedSize": units.FormatRoundedSize,
+	"since":       formatTimeSince,
 }
 
 // formatNumber formats an integer with thousands separators.
@@ -73,6 +74,11 @@ func formatRate(v float64) string {
 }
 
 func formatAge(d time.Duration) string { return units.FormatRoundedDuration(d) + " ago" }
+
+// formatTimeSince formats the age of a time in Unix milliseconds, which another node's clock may have taken.
+func formatTimeSince(millis int64) string {
+	return formatAge(max(0, time.Since(time.UnixMilli(millis))))
+}
 
 func formatTimeOfDay(t time.Time) string { return t.UTC().Format("15:04:05") }
 

@@ -46,7 +46,8 @@ type laggingConsumerGroup struct {
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	awaitRefreshes(r.Context(), c.healthCache.refreshIfStale(c), c.statsCache.refreshIfStale(c),
-		c.consumerLagCache.refreshIfStale(c))
+		c.consumerLagCache.refreshIfStale(c),
+		c.trafficCache.refreshIfStale(c))
 	h := homePage{
 		CanSeeAll:       v.canListAllResources,
 		Health:          c.healthCache.lastResult(),
@@ -69,7 +70,8 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 
 // serveTopics serves the overview's list of topics as a page of its own.
 func (c *Console) serveTopics(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
+	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c),
+		c.trafficCache.refreshIfStale(c))
 	h := homePage{
 		CanSeeAll:       v.canListAllResources,
 		Stats:           c.statsCache.lastResult(),
@@ -193,7 +195,8 @@ func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) 
 
 // serveConsumerGroups serves the list of consumer groups, running ones first.
 func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	awaitRefreshes(r.Context(), c.consumerLagCache.refreshIfStale(c))
+	awaitRefreshes(r.Context(), c.consumerLagCache.refreshIfStale(c),
+		c.trafficCache.refreshIfStale(c))
 	last := c.consumerLagCache.lastResult()
 	query := strings.ToLower(r.FormValue("q"))
 	all := 0

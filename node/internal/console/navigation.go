@@ -1,6 +1,10 @@
 package console
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/multiraftd/multiraftd/router/access"
+)
 
 // navGroup is a labeled group of links in the navigation.
 type navGroup struct {
@@ -20,11 +24,13 @@ type navLink struct {
 
 func seesCluster(v *visitor) bool { return v.canListAllResources }
 func seesData(v *visitor) bool    { return v.hasDataAndAdminAccess }
+func seesClients(v *visitor) bool { return seesCluster(v) || access.UserFromContext(v.ctx) != "" }
 
 var navGroups = []navGroup{
 	{"Cluster", []navLink{
 		{Label: "Overview", Path: "/", subpages: []string{"/create"}},
 		{Label: "Nodes", Path: "/node", isShownTo: seesCluster},
+		{Label: "Traffic", Path: "/traffic"},
 		{Label: "Replica moves", Path: "/moves", isShownTo: seesCluster},
 	}},
 	{"Data", []navLink{
@@ -41,7 +47,7 @@ var navGroups = []navGroup{
 			"/queue", "/pause-queue", "/resume-queue", "/retry-queue", "/dead-records",
 		}},
 		{Label: "Transactions", Path: "/transactions", subpages: []string{"/transaction"}},
-		{Label: "Clients", Path: "/clients", isShownTo: seesCluster},
+		{Label: "Clients", Path: "/clients", isShownTo: seesClients},
 	}},
 	{"Access", []navLink{
 		{Label: "Users", Path: "/users", isShownTo: seesData, subpages: []string{

@@ -39,7 +39,7 @@ func parseTemplates() map[string]*template.Template {
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
 		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
-		"queues", "queue", "topics", "clients", "login", "dead_records",
+		"queues", "queue", "topics", "clients", "traffic", "login", "dead_records",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -115,6 +115,7 @@ func (c *Console) routes() http.Handler {
 		"GET /node":         c.requireDescribeAll(c.serveNode),
 		"GET /moves":        c.requireDescribeAll(c.serveMoves),
 		"GET /mirrors":      c.requireDescribeAll(c.serveMirrors),
+		"GET /traffic":      c.serveTraffic,
 		"GET /clients":      c.serveClients,
 		"GET /transactions": c.serveTransactions,
 		"GET /transaction":  c.serveTransaction,

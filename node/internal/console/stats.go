@@ -53,6 +53,8 @@ type topicStats struct {
 	// Lag identifies the consumer group that lags most in this topic, and holds its lag. listTopics
 	// sets Lag only where it is needed: for display, or to sort the topics by lag.
 	Lag *consumerGroupLag
+	// Traffic is set by listTopics, unless it is not known yet.
+	Traffic *multiraftv1.TopicTraffic
 }
 
 // fetchClusterStats queries all nodes and summarizes the nodes and topics.

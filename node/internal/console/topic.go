@@ -36,6 +36,8 @@ type topicPage struct {
 	WasTiered         bool
 	SchemaValidation  string // empty if the topic validates nothing
 	Throughput        chart
+	Use               *multiraftv1.DescribeTrafficResponse // set on the activity tab, unless UseProblem is
+	UseProblem        string
 	PartitionRows     pagedList[partitionStatus]
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
 	RecordResults     *recordQueryResults // nil if the visitor may not read records
@@ -154,6 +156,12 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
 	} else if v.hasDataAndAdminAccess {
 		topicReader{console: c, topic: t}.refreshOffsets(v.ctx, partitions)
+	}
+
+	if tab == activityTab {
+		if p.Use, err = c.describeTraffic(v, &multiraftv1.DescribeTrafficRequest{Topic: t.GetName()}); err != nil {
+			p.UseProblem = errorMessage(err)
+		}
 	}
 
 	p.topicStats = sumPartitionStats(t, partitions)

@@ -40,7 +40,7 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 
 	// List the topics from the metadata instead of the cached statistics. The list then reflects a
 	// created or deleted topic before the statistics are refreshed.
-	meta := c.cfg.Meta()
+	meta, traffic := c.cfg.Meta(), c.trafficCache.lastResult().Value
 	found := make([]topicStats, 0, meta.TopicCount())
 
 	for t := range meta.TopicsByName() {
@@ -57,7 +57,9 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 
 		all++
 		if strings.Contains(strings.ToLower(t.GetName()), query) {
-			found = append(found, f.statsOf(t))
+			stats := f.statsOf(t)
+			stats.Traffic = traffic[t.GetTopicId()]
+			found = append(found, stats)
 		}
 	}
 
@@ -89,7 +91,11 @@ var topicSortOrders = map[string]func(a, b topicStats) int{
 		return cmp.Or(cmp.Compare(b.LeaderlessPartitions, a.LeaderlessPartitions),
 			cmp.Compare(b.UnderReplicatedPartitions, a.UnderReplicatedPartitions))
 	},
-	"lag": func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
+	"traffic": func(a, b topicStats) int {
+		return cmp.Compare(byteRate(b.Traffic.GetRates()), byteRate(a.Traffic.GetRates()))
+	},
+	"used": func(a, b topicStats) int { return cmp.Compare(a.LastUsedMs(), b.LastUsedMs()) },
+	"lag":  func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
 }
 
 func (t topicStats) consumerLagMs() int64 {

@@ -969,9 +969,12 @@ type ListUsersRequest struct {
 	// NOT_ALLOWED unless authorization is enabled and the caller is a super user (--admins).
 	WithKeys bool `protobuf:"varint,1,opt,name=with_keys,json=withKeys,proto3" json:"with_keys,omitempty"`
 	// Passwords to compare with the stored ones. Needs the permission to change passwords.
-	Compare       []*PasswordCandidate `protobuf:"bytes,2,rep,name=compare,proto3" json:"compare,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compare []*PasswordCandidate `protobuf:"bytes,2,rep,name=compare,proto3" json:"compare,omitempty"`
+	// If true, a user who may not describe the cluster gets the quotas that can apply to it, instead of
+	// NOT_ALLOWED.
+	AcceptsOwnQuotas bool `protobuf:"varint,3,opt,name=accepts_own_quotas,json=acceptsOwnQuotas,proto3" json:"accepts_own_quotas,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListUsersRequest) Reset() {
@@ -1016,6 +1019,13 @@ func (x *ListUsersRequest) GetCompare() []*PasswordCandidate {
 		return x.Compare
 	}
 	return nil
+}
+
+func (x *ListUsersRequest) GetAcceptsOwnQuotas() bool {
+	if x != nil {
+		return x.AcceptsOwnQuotas
+	}
+	return false
 }
 
 // PasswordCandidate is a password that a user may have.
@@ -1209,7 +1219,9 @@ type ListUsersResponse struct {
 	// and client ID.
 	ClientQuotas []*ClientQuota `protobuf:"bytes,6,rep,name=client_quotas,json=clientQuotas,proto3" json:"client_quotas,omitempty"`
 	// True if authorization is disabled, but ACLs are being prepared.
-	Preparing     bool `protobuf:"varint,7,opt,name=preparing,proto3" json:"preparing,omitempty"`
+	Preparing bool `protobuf:"varint,7,opt,name=preparing,proto3" json:"preparing,omitempty"`
+	// Set if the response has only the quotas that can apply to this user, who is the caller.
+	OnlyUser      string `protobuf:"bytes,20,opt,name=only_user,json=onlyUser,proto3" json:"only_user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1291,6 +1303,13 @@ func (x *ListUsersResponse) GetPreparing() bool {
 		return x.Preparing
 	}
 	return false
+}
+
+func (x *ListUsersResponse) GetOnlyUser() string {
+	if x != nil {
+		return x.OnlyUser
+	}
+	return ""
 }
 
 // ChangeRulesRequest lists the ACLs to add and remove.
@@ -1905,10 +1924,11 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x0eSignOutRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"'\n" +
 	"\x0fSignOutResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"j\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x98\x01\n" +
 	"\x10ListUsersRequest\x12\x1b\n" +
 	"\twith_keys\x18\x01 \x01(\bR\bwithKeys\x129\n" +
-	"\acompare\x18\x02 \x03(\v2\x1f.multiraft.v1.PasswordCandidateR\acompare\"W\n" +
+	"\acompare\x18\x02 \x03(\v2\x1f.multiraft.v1.PasswordCandidateR\acompare\x12,\n" +
+	"\x12accepts_own_quotas\x18\x03 \x01(\bR\x10acceptsOwnQuotas\"W\n" +
 	"\x11PasswordCandidate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04keys\x18\x02 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\xc9\x02\n" +
@@ -1926,7 +1946,7 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x06groups\x18\a \x03(\tR\x06groups\x12\x14\n" +
 	"\x05salts\x18\b \x03(\fR\x05salts\x12.\n" +
 	"\x10password_matches\x18\t \x01(\bH\x00R\x0fpasswordMatches\x88\x01\x01B\x13\n" +
-	"\x11_password_matches\"\xca\x02\n" +
+	"\x11_password_matches\"\xe7\x02\n" +
 	"\x11ListUsersResponse\x12/\n" +
 	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.UserSummaryR\x05users\x12$\n" +
 	"\rauthorization\x18\x02 \x01(\bR\rauthorization\x12-\n" +
@@ -1934,7 +1954,8 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x17authentication_required\x18\x04 \x01(\bR\x16authenticationRequired\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\rR\aversion\x12>\n" +
 	"\rclient_quotas\x18\x06 \x03(\v2\x19.multiraft.v1.ClientQuotaR\fclientQuotas\x12\x1c\n" +
-	"\tpreparing\x18\a \x01(\bR\tpreparing\"\x97\x01\n" +
+	"\tpreparing\x18\a \x01(\bR\tpreparing\x12\x1b\n" +
+	"\tonly_user\x18\x14 \x01(\tR\bonlyUser\"\x97\x01\n" +
 	"\x12ChangeRulesRequest\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x03add\x120\n" +
 	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\x12#\n" +

@@ -4924,8 +4924,10 @@ type NodeStatusRequest struct {
 	Clients *ListClientsRequest `protobuf:"bytes,82,opt,name=clients,proto3" json:"clients,omitempty"`
 	// The node first waits until it has applied the metadata up to this index, or the call times out.
 	AwaitMetadataApplied uint64 `protobuf:"varint,83,opt,name=await_metadata_applied,json=awaitMetadataApplied,proto3" json:"await_metadata_applied,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// If set, the response includes the node's traffic.
+	Traffic       *DescribeTrafficRequest `protobuf:"bytes,84,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusRequest) Reset() {
@@ -4998,6 +5000,13 @@ func (x *NodeStatusRequest) GetAwaitMetadataApplied() uint64 {
 		return x.AwaitMetadataApplied
 	}
 	return 0
+}
+
+func (x *NodeStatusRequest) GetTraffic() *DescribeTrafficRequest {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
 }
 
 // NodeStatusResponse is the local state of one node.
@@ -5078,8 +5087,10 @@ type NodeStatusResponse struct {
 	AccessNotes []*HealthReason `protobuf:"bytes,77,rep,name=access_notes,json=accessNotes,proto3" json:"access_notes,omitempty"`
 	// Why this node holds back the automatic finalization of an upgrade. Set only if group_ids is empty.
 	FinalizationHolds []*HealthReason `protobuf:"bytes,78,rep,name=finalization_holds,json=finalizationHolds,proto3" json:"finalization_holds,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the request asks for it.
+	Traffic       *TrafficReport `protobuf:"bytes,84,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -5346,6 +5357,13 @@ func (x *NodeStatusResponse) GetAccessNotes() []*HealthReason {
 func (x *NodeStatusResponse) GetFinalizationHolds() []*HealthReason {
 	if x != nil {
 		return x.FinalizationHolds
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetTraffic() *TrafficReport {
+	if x != nil {
+		return x.Traffic
 	}
 	return nil
 }
@@ -9206,7 +9224,9 @@ type ListClientsRequest struct {
 	// time.
 	Sort string `protobuf:"bytes,1,opt,name=sort,proto3" json:"sort,omitempty"`
 	// Maximum number of users, and of clients, up to 1000. 0 means 20.
-	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// If set, only the load of this user is ranked.
+	User          string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9255,6 +9275,13 @@ func (x *ListClientsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListClientsRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 // ListClientsResponse ranks users and clients, busiest first.
 type ListClientsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9263,7 +9290,9 @@ type ListClientsResponse struct {
 	// One entry for each combination of user and client ID.
 	Clients []*ClientUsage `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
 	// Nodes that are not included, because they did not respond.
-	MissingNodes  []uint64 `protobuf:"varint,3,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	MissingNodes []uint64 `protobuf:"varint,3,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	// Set if the ranking has only this user: the requested one, or a caller who may not describe the cluster.
+	OnlyUser      string `protobuf:"bytes,4,opt,name=only_user,json=onlyUser,proto3" json:"only_user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9317,6 +9346,13 @@ func (x *ListClientsResponse) GetMissingNodes() []uint64 {
 		return x.MissingNodes
 	}
 	return nil
+}
+
+func (x *ListClientsResponse) GetOnlyUser() string {
+	if x != nil {
+		return x.OnlyUser
+	}
+	return ""
 }
 
 // ClientUsage is the load of a user or a client over the last 5 to 10 seconds.
@@ -9480,6 +9516,821 @@ func (x *ClientUsage) GetTopRequest() string {
 		return x.TopRequest
 	}
 	return ""
+}
+
+// DescribeTrafficRequest selects the topics, and the details.
+type DescribeTrafficRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, the response has only this topic, and lists its clients.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// If true, the response lists the partitions that have recent traffic.
+	WithPartitions bool `protobuf:"varint,2,opt,name=with_partitions,json=withPartitions,proto3" json:"with_partitions,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DescribeTrafficRequest) Reset() {
+	*x = DescribeTrafficRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeTrafficRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeTrafficRequest) ProtoMessage() {}
+
+func (x *DescribeTrafficRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeTrafficRequest.ProtoReflect.Descriptor instead.
+func (*DescribeTrafficRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *DescribeTrafficRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DescribeTrafficRequest) GetWithPartitions() bool {
+	if x != nil {
+		return x.WithPartitions
+	}
+	return false
+}
+
+// DescribeTrafficResponse covers the topics that the request selects and the caller may describe.
+type DescribeTrafficResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topics, sorted by name.
+	Topics []*TopicTraffic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The partitions, sorted by topic and number.
+	Partitions []*PartitionTraffic `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The traffic of these topics on each node that has responded, sorted by ID.
+	Nodes []*NodeTraffic `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Nodes that did not respond. Their traffic is missing, and so may be their last ten minutes of use.
+	MissingNodes  []uint64 `protobuf:"varint,4,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeTrafficResponse) Reset() {
+	*x = DescribeTrafficResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeTrafficResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeTrafficResponse) ProtoMessage() {}
+
+func (x *DescribeTrafficResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeTrafficResponse.ProtoReflect.Descriptor instead.
+func (*DescribeTrafficResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *DescribeTrafficResponse) GetTopics() []*TopicTraffic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribeTrafficResponse) GetPartitions() []*PartitionTraffic {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *DescribeTrafficResponse) GetNodes() []*NodeTraffic {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *DescribeTrafficResponse) GetMissingNodes() []uint64 {
+	if x != nil {
+		return x.MissingNodes
+	}
+	return nil
+}
+
+// TrafficRates holds rates per second over the last 5 to 10 seconds. Bytes are those of record
+// batches, as clients send and receive them.
+type TrafficRates struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Bytes produced.
+	BytesIn float64 `protobuf:"fixed64,1,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	// Records produced.
+	RecordsIn float64 `protobuf:"fixed64,2,opt,name=records_in,json=recordsIn,proto3" json:"records_in,omitempty"`
+	// Bytes consumed.
+	BytesOut float64 `protobuf:"fixed64,3,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	// Records consumed.
+	RecordsOut    float64 `protobuf:"fixed64,4,opt,name=records_out,json=recordsOut,proto3" json:"records_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficRates) Reset() {
+	*x = TrafficRates{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficRates) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficRates) ProtoMessage() {}
+
+func (x *TrafficRates) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficRates.ProtoReflect.Descriptor instead.
+func (*TrafficRates) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *TrafficRates) GetBytesIn() float64 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return 0
+}
+
+func (x *TrafficRates) GetRecordsIn() float64 {
+	if x != nil {
+		return x.RecordsIn
+	}
+	return 0
+}
+
+func (x *TrafficRates) GetBytesOut() float64 {
+	if x != nil {
+		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *TrafficRates) GetRecordsOut() float64 {
+	if x != nil {
+		return x.RecordsOut
+	}
+	return 0
+}
+
+// TopicTraffic describes the size and use of a topic.
+type TopicTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Absent if one of the partitions has no replica that responded.
+	Size *TopicSize `protobuf:"bytes,3,opt,name=size,proto3" json:"size,omitempty"`
+	// Recent traffic.
+	Rates *TrafficRates `protobuf:"bytes,4,opt,name=rates,proto3" json:"rates,omitempty"`
+	// Unix time in milliseconds at which records were last produced, or 0 if no such time is known.
+	LastProducedMs int64 `protobuf:"varint,5,opt,name=last_produced_ms,json=lastProducedMs,proto3" json:"last_produced_ms,omitempty"`
+	// Unix time in milliseconds at which records were last consumed, or 0 if no such time is known.
+	LastConsumedMs int64 `protobuf:"varint,6,opt,name=last_consumed_ms,json=lastConsumedMs,proto3" json:"last_consumed_ms,omitempty"`
+	// Up to 16 producers and 16 consumers, latest first. Set only if the request names the topic.
+	Clients []*TopicClient `protobuf:"bytes,7,rep,name=clients,proto3" json:"clients,omitempty"`
+	// Number of clients that are omitted, because they are of other users and the caller may not
+	// describe the cluster.
+	HiddenClients uint32 `protobuf:"varint,8,opt,name=hidden_clients,json=hiddenClients,proto3" json:"hidden_clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicTraffic) Reset() {
+	*x = TopicTraffic{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicTraffic) ProtoMessage() {}
+
+func (x *TopicTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicTraffic.ProtoReflect.Descriptor instead.
+func (*TopicTraffic) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *TopicTraffic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TopicTraffic) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *TopicTraffic) GetSize() *TopicSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+func (x *TopicTraffic) GetRates() *TrafficRates {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
+func (x *TopicTraffic) GetLastProducedMs() int64 {
+	if x != nil {
+		return x.LastProducedMs
+	}
+	return 0
+}
+
+func (x *TopicTraffic) GetLastConsumedMs() int64 {
+	if x != nil {
+		return x.LastConsumedMs
+	}
+	return 0
+}
+
+func (x *TopicTraffic) GetClients() []*TopicClient {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *TopicTraffic) GetHiddenClients() uint32 {
+	if x != nil {
+		return x.HiddenClients
+	}
+	return 0
+}
+
+// TopicSize is a sum over one replica of each partition.
+type TopicSize struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Size of the records on the nodes.
+	Bytes int64 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Size of the records that are only in the bucket.
+	RemoteBytes int64 `protobuf:"varint,2,opt,name=remote_bytes,json=remoteBytes,proto3" json:"remote_bytes,omitempty"`
+	// High watermark minus log start offset. Compaction and transactions leave offsets without records.
+	Offsets       int64 `protobuf:"varint,3,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicSize) Reset() {
+	*x = TopicSize{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicSize) ProtoMessage() {}
+
+func (x *TopicSize) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicSize.ProtoReflect.Descriptor instead.
+func (*TopicSize) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *TopicSize) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *TopicSize) GetRemoteBytes() int64 {
+	if x != nil {
+		return x.RemoteBytes
+	}
+	return 0
+}
+
+func (x *TopicSize) GetOffsets() int64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return 0
+}
+
+// TopicClient is the last use of a topic by a producer or a consumer.
+type TopicClient struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// User name, or ANONYMOUS. "(cluster)" stands for the nodes themselves.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// Client ID. Empty if the client sends none, or is beyond a node's tracking limit.
+	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// False for a producer.
+	IsConsumer bool `protobuf:"varint,4,opt,name=is_consumer,json=isConsumer,proto3" json:"is_consumer,omitempty"`
+	// Unix time in milliseconds.
+	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicClient) Reset() {
+	*x = TopicClient{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicClient) ProtoMessage() {}
+
+func (x *TopicClient) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicClient.ProtoReflect.Descriptor instead.
+func (*TopicClient) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *TopicClient) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *TopicClient) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *TopicClient) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *TopicClient) GetIsConsumer() bool {
+	if x != nil {
+		return x.IsConsumer
+	}
+	return false
+}
+
+func (x *TopicClient) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+// PartitionTraffic is the traffic of all replicas of a partition.
+type PartitionTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The leader's node ID, or 0 if it is unknown.
+	Leader uint64 `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
+	// Recent traffic.
+	Rates         *TrafficRates `protobuf:"bytes,4,opt,name=rates,proto3" json:"rates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionTraffic) Reset() {
+	*x = PartitionTraffic{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionTraffic) ProtoMessage() {}
+
+func (x *PartitionTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionTraffic.ProtoReflect.Descriptor instead.
+func (*PartitionTraffic) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *PartitionTraffic) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PartitionTraffic) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionTraffic) GetLeader() uint64 {
+	if x != nil {
+		return x.Leader
+	}
+	return 0
+}
+
+func (x *PartitionTraffic) GetRates() *TrafficRates {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
+// NodeTraffic is the traffic between clients and the replicas of a node.
+type NodeTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Number of partitions that the node leads.
+	Leaders uint32 `protobuf:"varint,2,opt,name=leaders,proto3" json:"leaders,omitempty"`
+	// Recent traffic.
+	Rates         *TrafficRates `protobuf:"bytes,3,opt,name=rates,proto3" json:"rates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeTraffic) Reset() {
+	*x = NodeTraffic{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[126]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeTraffic) ProtoMessage() {}
+
+func (x *NodeTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[126]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeTraffic.ProtoReflect.Descriptor instead.
+func (*NodeTraffic) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{126}
+}
+
+func (x *NodeTraffic) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *NodeTraffic) GetLeaders() uint32 {
+	if x != nil {
+		return x.Leaders
+	}
+	return 0
+}
+
+func (x *NodeTraffic) GetRates() *TrafficRates {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
+// TrafficReport is one node's part of a DescribeTrafficResponse.
+type TrafficReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replicas of the selected topics.
+	Replicas []*ReplicaTraffic `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// The recent clients. Unless the request names a topic, each topic has only its latest two times.
+	Clients       []*TopicClient `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficReport) Reset() {
+	*x = TrafficReport{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[127]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficReport) ProtoMessage() {}
+
+func (x *TrafficReport) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[127]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficReport.ProtoReflect.Descriptor instead.
+func (*TrafficReport) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{127}
+}
+
+func (x *TrafficReport) GetReplicas() []*ReplicaTraffic {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *TrafficReport) GetClients() []*TopicClient {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// ReplicaTraffic describes one replica of a partition.
+type ReplicaTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Raft group ID.
+	GroupId uint64 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The replica's Raft term if it is the leader, and otherwise 0.
+	LedTerm uint64 `protobuf:"varint,2,opt,name=led_term,json=ledTerm,proto3" json:"led_term,omitempty"`
+	// The replica's high watermark.
+	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	// Absent if the replica is not running.
+	Size *TopicSize `protobuf:"bytes,4,opt,name=size,proto3" json:"size,omitempty"`
+	// Absent without recent traffic.
+	Rates         *TrafficRates `protobuf:"bytes,5,opt,name=rates,proto3" json:"rates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaTraffic) Reset() {
+	*x = ReplicaTraffic{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[128]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaTraffic) ProtoMessage() {}
+
+func (x *ReplicaTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[128]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaTraffic.ProtoReflect.Descriptor instead.
+func (*ReplicaTraffic) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{128}
+}
+
+func (x *ReplicaTraffic) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ReplicaTraffic) GetLedTerm() uint64 {
+	if x != nil {
+		return x.LedTerm
+	}
+	return 0
+}
+
+func (x *ReplicaTraffic) GetHighWatermark() int64 {
+	if x != nil {
+		return x.HighWatermark
+	}
+	return 0
+}
+
+func (x *ReplicaTraffic) GetSize() *TopicSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+func (x *ReplicaTraffic) GetRates() *TrafficRates {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
+// RecordTopicUseRequest lists uses to store.
+type RecordTopicUseRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 512 uses. Those of unknown topics are ignored.
+	Clients       []*TopicClient `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordTopicUseRequest) Reset() {
+	*x = RecordTopicUseRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[129]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordTopicUseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordTopicUseRequest) ProtoMessage() {}
+
+func (x *RecordTopicUseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[129]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordTopicUseRequest.ProtoReflect.Descriptor instead.
+func (*RecordTopicUseRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{129}
+}
+
+func (x *RecordTopicUseRequest) GetClients() []*TopicClient {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// RecordTopicUseResponse is empty.
+type RecordTopicUseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordTopicUseResponse) Reset() {
+	*x = RecordTopicUseResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[130]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordTopicUseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordTopicUseResponse) ProtoMessage() {}
+
+func (x *RecordTopicUseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[130]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordTopicUseResponse.ProtoReflect.Descriptor instead.
+func (*RecordTopicUseResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{130}
 }
 
 var File_multiraft_v1_admin_proto protoreflect.FileDescriptor
@@ -9867,14 +10718,15 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"sureOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12#\n" +
-	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"\xef\x01\n" +
+	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"\xaf\x02\n" +
 	"\x11NodeStatusRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
 	"\bactivity\x18Q \x01(\bR\bactivity\x12:\n" +
 	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\x124\n" +
-	"\x16await_metadata_applied\x18S \x01(\x04R\x14awaitMetadataApplied\"\x92\x0e\n" +
+	"\x16await_metadata_applied\x18S \x01(\x04R\x14awaitMetadataApplied\x12>\n" +
+	"\atraffic\x18T \x01(\v2$.multiraft.v1.DescribeTrafficRequestR\atraffic\"\xc9\x0e\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -9913,7 +10765,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x11identity_provider\x18K \x01(\v2$.multiraft.v1.IdentityProviderStatusR\x10identityProvider\x12]\n" +
 	"\x18invalid_record_producers\x18L \x03(\v2#.multiraft.v1.InvalidRecordProducerR\x16invalidRecordProducers\x12=\n" +
 	"\faccess_notes\x18M \x03(\v2\x1a.multiraft.v1.HealthReasonR\vaccessNotes\x12I\n" +
-	"\x12finalization_holds\x18N \x03(\v2\x1a.multiraft.v1.HealthReasonR\x11finalizationHolds\"\xe0\x01\n" +
+	"\x12finalization_holds\x18N \x03(\v2\x1a.multiraft.v1.HealthReasonR\x11finalizationHolds\x125\n" +
+	"\atraffic\x18T \x01(\v2\x1b.multiraft.v1.TrafficReportR\atraffic\"\xe0\x01\n" +
 	"\x15InvalidRecordProducer\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x12\n" +
@@ -10193,14 +11046,16 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05found\x18\x02 \x01(\bR\x05found\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
-	"\amissing\x18\x04 \x01(\bR\amissing\">\n" +
+	"\amissing\x18\x04 \x01(\bR\amissing\"R\n" +
 	"\x12ListClientsRequest\x12\x12\n" +
 	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xa0\x01\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xbd\x01\n" +
 	"\x13ListClientsResponse\x12/\n" +
 	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.ClientUsageR\x05users\x123\n" +
 	"\aclients\x18\x02 \x03(\v2\x19.multiraft.v1.ClientUsageR\aclients\x12#\n" +
-	"\rmissing_nodes\x18\x03 \x03(\x04R\fmissingNodes\"\xc9\x04\n" +
+	"\rmissing_nodes\x18\x03 \x03(\x04R\fmissingNodes\x12\x1b\n" +
+	"\tonly_user\x18\x04 \x01(\tR\bonlyUser\"\xc9\x04\n" +
 	"\vClientUsage\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12#\n" +
@@ -10222,7 +11077,65 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"topRequest\x1a?\n" +
 	"\x11RequestRatesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01*d\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"W\n" +
+	"\x16DescribeTrafficRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12'\n" +
+	"\x0fwith_partitions\x18\x02 \x01(\bR\x0ewithPartitions\"\xe3\x01\n" +
+	"\x17DescribeTrafficResponse\x122\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1a.multiraft.v1.TopicTrafficR\x06topics\x12>\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x1e.multiraft.v1.PartitionTrafficR\n" +
+	"partitions\x12/\n" +
+	"\x05nodes\x18\x03 \x03(\v2\x19.multiraft.v1.NodeTrafficR\x05nodes\x12#\n" +
+	"\rmissing_nodes\x18\x04 \x03(\x04R\fmissingNodes\"\x86\x01\n" +
+	"\fTrafficRates\x12\x19\n" +
+	"\bbytes_in\x18\x01 \x01(\x01R\abytesIn\x12\x1d\n" +
+	"\n" +
+	"records_in\x18\x02 \x01(\x01R\trecordsIn\x12\x1b\n" +
+	"\tbytes_out\x18\x03 \x01(\x01R\bbytesOut\x12\x1f\n" +
+	"\vrecords_out\x18\x04 \x01(\x01R\n" +
+	"recordsOut\"\xcc\x02\n" +
+	"\fTopicTraffic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12+\n" +
+	"\x04size\x18\x03 \x01(\v2\x17.multiraft.v1.TopicSizeR\x04size\x120\n" +
+	"\x05rates\x18\x04 \x01(\v2\x1a.multiraft.v1.TrafficRatesR\x05rates\x12(\n" +
+	"\x10last_produced_ms\x18\x05 \x01(\x03R\x0elastProducedMs\x12(\n" +
+	"\x10last_consumed_ms\x18\x06 \x01(\x03R\x0elastConsumedMs\x123\n" +
+	"\aclients\x18\a \x03(\v2\x19.multiraft.v1.TopicClientR\aclients\x12%\n" +
+	"\x0ehidden_clients\x18\b \x01(\rR\rhiddenClients\"^\n" +
+	"\tTopicSize\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12!\n" +
+	"\fremote_bytes\x18\x02 \x01(\x03R\vremoteBytes\x12\x18\n" +
+	"\aoffsets\x18\x03 \x01(\x03R\aoffsets\"\x93\x01\n" +
+	"\vTopicClient\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
+	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x1f\n" +
+	"\vis_consumer\x18\x04 \x01(\bR\n" +
+	"isConsumer\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"\x90\x01\n" +
+	"\x10PartitionTraffic\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06leader\x18\x03 \x01(\x04R\x06leader\x120\n" +
+	"\x05rates\x18\x04 \x01(\v2\x1a.multiraft.v1.TrafficRatesR\x05rates\"r\n" +
+	"\vNodeTraffic\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
+	"\aleaders\x18\x02 \x01(\rR\aleaders\x120\n" +
+	"\x05rates\x18\x03 \x01(\v2\x1a.multiraft.v1.TrafficRatesR\x05rates\"~\n" +
+	"\rTrafficReport\x128\n" +
+	"\breplicas\x18\x01 \x03(\v2\x1c.multiraft.v1.ReplicaTrafficR\breplicas\x123\n" +
+	"\aclients\x18\x02 \x03(\v2\x19.multiraft.v1.TopicClientR\aclients\"\xcc\x01\n" +
+	"\x0eReplicaTraffic\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x19\n" +
+	"\bled_term\x18\x02 \x01(\x04R\aledTerm\x12%\n" +
+	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x12+\n" +
+	"\x04size\x18\x04 \x01(\v2\x17.multiraft.v1.TopicSizeR\x04size\x120\n" +
+	"\x05rates\x18\x05 \x01(\v2\x1a.multiraft.v1.TrafficRatesR\x05rates\"L\n" +
+	"\x15RecordTopicUseRequest\x123\n" +
+	"\aclients\x18\x01 \x03(\v2\x19.multiraft.v1.TopicClientR\aclients\"\x18\n" +
+	"\x16RecordTopicUseResponse*d\n" +
 	"\fRestoreState\x12\x1d\n" +
 	"\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15RESTORE_STATE_RUNNING\x10\x01\x12\x1a\n" +
@@ -10251,7 +11164,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
 	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x03\x12\x1f\n" +
 	"\x1bAUTOMATIC_MOVE_REASON_TOPIC\x10\x04\x12+\n" +
-	"'AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE\x10\x052\xf5\x1c\n" +
+	"'AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE\x10\x052\xb2\x1e\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -10297,7 +11210,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0fDropCorruptPack\x12$.multiraft.v1.DropCorruptPackRequest\x1a%.multiraft.v1.DropCorruptPackResponse\x12X\n" +
 	"\rDeleteRecords\x12\".multiraft.v1.DeleteRecordsRequest\x1a#.multiraft.v1.DeleteRecordsResponse\x12I\n" +
 	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponse\x12R\n" +
-	"\vListClients\x12 .multiraft.v1.ListClientsRequest\x1a!.multiraft.v1.ListClientsResponse\x12a\n" +
+	"\vListClients\x12 .multiraft.v1.ListClientsRequest\x1a!.multiraft.v1.ListClientsResponse\x12^\n" +
+	"\x0fDescribeTraffic\x12$.multiraft.v1.DescribeTrafficRequest\x1a%.multiraft.v1.DescribeTrafficResponse\x12[\n" +
+	"\x0eRecordTopicUse\x12#.multiraft.v1.RecordTopicUseRequest\x1a$.multiraft.v1.RecordTopicUseResponse\x12a\n" +
 	"\x10DescribeRegistry\x12%.multiraft.v1.DescribeRegistryRequest\x1a&.multiraft.v1.DescribeRegistryResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
@@ -10313,7 +11228,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(RestoreState)(0),                       // 0: multiraft.v1.RestoreState
 	(ReplicaRole)(0),                        // 1: multiraft.v1.ReplicaRole
@@ -10439,11 +11354,23 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*ListClientsRequest)(nil),              // 121: multiraft.v1.ListClientsRequest
 	(*ListClientsResponse)(nil),             // 122: multiraft.v1.ListClientsResponse
 	(*ClientUsage)(nil),                     // 123: multiraft.v1.ClientUsage
-	nil,                                     // 124: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 125: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 126: multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	nil,                                     // 127: multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
-	nil,                                     // 128: multiraft.v1.ClientUsage.RequestRatesEntry
+	(*DescribeTrafficRequest)(nil),          // 124: multiraft.v1.DescribeTrafficRequest
+	(*DescribeTrafficResponse)(nil),         // 125: multiraft.v1.DescribeTrafficResponse
+	(*TrafficRates)(nil),                    // 126: multiraft.v1.TrafficRates
+	(*TopicTraffic)(nil),                    // 127: multiraft.v1.TopicTraffic
+	(*TopicSize)(nil),                       // 128: multiraft.v1.TopicSize
+	(*TopicClient)(nil),                     // 129: multiraft.v1.TopicClient
+	(*PartitionTraffic)(nil),                // 130: multiraft.v1.PartitionTraffic
+	(*NodeTraffic)(nil),                     // 131: multiraft.v1.NodeTraffic
+	(*TrafficReport)(nil),                   // 132: multiraft.v1.TrafficReport
+	(*ReplicaTraffic)(nil),                  // 133: multiraft.v1.ReplicaTraffic
+	(*RecordTopicUseRequest)(nil),           // 134: multiraft.v1.RecordTopicUseRequest
+	(*RecordTopicUseResponse)(nil),          // 135: multiraft.v1.RecordTopicUseResponse
+	nil,                                     // 136: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 137: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 138: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	nil,                                     // 139: multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
+	nil,                                     // 140: multiraft.v1.ClientUsage.RequestRatesEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	11,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -10462,14 +11389,14 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	18,  // 13: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
 	17,  // 14: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
 	29,  // 15: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	124, // 16: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	136, // 16: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
 	18,  // 17: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	125, // 18: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	137, // 18: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
 	37,  // 19: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	37,  // 20: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	19,  // 21: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
 	18,  // 22: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	126, // 23: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	138, // 23: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
 	0,   // 24: multiraft.v1.TopicSummary.restore_state:type_name -> multiraft.v1.RestoreState
 	47,  // 25: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
 	50,  // 26: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
@@ -10487,136 +11414,155 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	56,  // 38: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
 	63,  // 39: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
 	121, // 40: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
-	56,  // 41: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	53,  // 42: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	53,  // 43: multiraft.v1.NodeStatusResponse.controller_notes:type_name -> multiraft.v1.HealthReason
-	3,   // 44: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	53,  // 45: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 46: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 47: multiraft.v1.NodeStatusResponse.queue_problems:type_name -> multiraft.v1.HealthReason
-	73,  // 48: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	71,  // 49: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	113, // 50: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	70,  // 51: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
-	69,  // 52: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
-	122, // 53: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
-	68,  // 54: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
-	53,  // 55: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
-	67,  // 56: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
-	66,  // 57: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
-	53,  // 58: multiraft.v1.NodeStatusResponse.access_notes:type_name -> multiraft.v1.HealthReason
-	53,  // 59: multiraft.v1.NodeStatusResponse.finalization_holds:type_name -> multiraft.v1.HealthReason
-	72,  // 60: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	72,  // 61: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	127, // 62: multiraft.v1.EraseDeletedDataRequest.applied_indexes:type_name -> multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
-	50,  // 63: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	57,  // 64: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	53,  // 65: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	53,  // 66: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	53,  // 67: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	57,  // 68: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	4,   // 69: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	97,  // 70: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	98,  // 71: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	98,  // 72: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	98,  // 73: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	99,  // 74: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	98,  // 75: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
-	101, // 76: multiraft.v1.DescribeRebalancingResponse.leader_traffic:type_name -> multiraft.v1.LeaderTraffic
-	102, // 77: multiraft.v1.DescribeRebalancingResponse.planned_transfers:type_name -> multiraft.v1.PlannedTransfer
-	109, // 78: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	109, // 79: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	114, // 80: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	114, // 81: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	114, // 82: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	123, // 83: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	123, // 84: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	128, // 85: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	13,  // 86: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	20,  // 87: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	22,  // 88: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	24,  // 89: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	26,  // 90: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	28,  // 91: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	31,  // 92: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	33,  // 93: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	35,  // 94: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	38,  // 95: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	40,  // 96: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	42,  // 97: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	46,  // 98: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	49,  // 99: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	52,  // 100: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	55,  // 101: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	64,  // 102: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	78,  // 103: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	80,  // 104: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	82,  // 105: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	83,  // 106: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	86,  // 107: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	88,  // 108: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	90,  // 109: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	92,  // 110: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	94,  // 111: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	96,  // 112: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	103, // 113: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	74,  // 114: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	76,  // 115: multiraft.v1.AdminService.EraseDeletedData:input_type -> multiraft.v1.EraseDeletedDataRequest
-	105, // 116: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	115, // 117: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	119, // 118: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	117, // 119: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	107, // 120: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	110, // 121: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	7,   // 122: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	9,   // 123: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	121, // 124: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	5,   // 125: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
-	45,  // 126: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	21,  // 127: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	23,  // 128: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	25,  // 129: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	27,  // 130: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	30,  // 131: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	32,  // 132: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	34,  // 133: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	36,  // 134: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	39,  // 135: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	41,  // 136: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	43,  // 137: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	48,  // 138: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	51,  // 139: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	54,  // 140: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	62,  // 141: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	65,  // 142: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	79,  // 143: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	81,  // 144: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	85,  // 145: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	84,  // 146: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	87,  // 147: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	89,  // 148: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	91,  // 149: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	93,  // 150: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	95,  // 151: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	100, // 152: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	104, // 153: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	75,  // 154: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	77,  // 155: multiraft.v1.AdminService.EraseDeletedData:output_type -> multiraft.v1.EraseDeletedDataResponse
-	106, // 156: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	116, // 157: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	120, // 158: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	118, // 159: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	108, // 160: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	111, // 161: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	8,   // 162: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	12,  // 163: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	122, // 164: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	6,   // 165: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
-	126, // [126:166] is the sub-list for method output_type
-	86,  // [86:126] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	124, // 41: multiraft.v1.NodeStatusRequest.traffic:type_name -> multiraft.v1.DescribeTrafficRequest
+	56,  // 42: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	53,  // 43: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	53,  // 44: multiraft.v1.NodeStatusResponse.controller_notes:type_name -> multiraft.v1.HealthReason
+	3,   // 45: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	53,  // 46: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 47: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 48: multiraft.v1.NodeStatusResponse.queue_problems:type_name -> multiraft.v1.HealthReason
+	73,  // 49: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	71,  // 50: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	113, // 51: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	70,  // 52: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	69,  // 53: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
+	122, // 54: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
+	68,  // 55: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
+	53,  // 56: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
+	67,  // 57: multiraft.v1.NodeStatusResponse.identity_provider:type_name -> multiraft.v1.IdentityProviderStatus
+	66,  // 58: multiraft.v1.NodeStatusResponse.invalid_record_producers:type_name -> multiraft.v1.InvalidRecordProducer
+	53,  // 59: multiraft.v1.NodeStatusResponse.access_notes:type_name -> multiraft.v1.HealthReason
+	53,  // 60: multiraft.v1.NodeStatusResponse.finalization_holds:type_name -> multiraft.v1.HealthReason
+	132, // 61: multiraft.v1.NodeStatusResponse.traffic:type_name -> multiraft.v1.TrafficReport
+	72,  // 62: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	72,  // 63: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	139, // 64: multiraft.v1.EraseDeletedDataRequest.applied_indexes:type_name -> multiraft.v1.EraseDeletedDataRequest.AppliedIndexesEntry
+	50,  // 65: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	57,  // 66: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	53,  // 67: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	53,  // 68: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	53,  // 69: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	57,  // 70: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	4,   // 71: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	97,  // 72: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	98,  // 73: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	98,  // 74: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	98,  // 75: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	99,  // 76: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	98,  // 77: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	101, // 78: multiraft.v1.DescribeRebalancingResponse.leader_traffic:type_name -> multiraft.v1.LeaderTraffic
+	102, // 79: multiraft.v1.DescribeRebalancingResponse.planned_transfers:type_name -> multiraft.v1.PlannedTransfer
+	109, // 80: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	109, // 81: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	114, // 82: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	114, // 83: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	114, // 84: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	123, // 85: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	123, // 86: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	140, // 87: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	127, // 88: multiraft.v1.DescribeTrafficResponse.topics:type_name -> multiraft.v1.TopicTraffic
+	130, // 89: multiraft.v1.DescribeTrafficResponse.partitions:type_name -> multiraft.v1.PartitionTraffic
+	131, // 90: multiraft.v1.DescribeTrafficResponse.nodes:type_name -> multiraft.v1.NodeTraffic
+	128, // 91: multiraft.v1.TopicTraffic.size:type_name -> multiraft.v1.TopicSize
+	126, // 92: multiraft.v1.TopicTraffic.rates:type_name -> multiraft.v1.TrafficRates
+	129, // 93: multiraft.v1.TopicTraffic.clients:type_name -> multiraft.v1.TopicClient
+	126, // 94: multiraft.v1.PartitionTraffic.rates:type_name -> multiraft.v1.TrafficRates
+	126, // 95: multiraft.v1.NodeTraffic.rates:type_name -> multiraft.v1.TrafficRates
+	133, // 96: multiraft.v1.TrafficReport.replicas:type_name -> multiraft.v1.ReplicaTraffic
+	129, // 97: multiraft.v1.TrafficReport.clients:type_name -> multiraft.v1.TopicClient
+	128, // 98: multiraft.v1.ReplicaTraffic.size:type_name -> multiraft.v1.TopicSize
+	126, // 99: multiraft.v1.ReplicaTraffic.rates:type_name -> multiraft.v1.TrafficRates
+	129, // 100: multiraft.v1.RecordTopicUseRequest.clients:type_name -> multiraft.v1.TopicClient
+	13,  // 101: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	20,  // 102: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	22,  // 103: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	24,  // 104: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	26,  // 105: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	28,  // 106: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	31,  // 107: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	33,  // 108: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	35,  // 109: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	38,  // 110: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	40,  // 111: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	42,  // 112: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	46,  // 113: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	49,  // 114: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	52,  // 115: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	55,  // 116: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	64,  // 117: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	78,  // 118: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	80,  // 119: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	82,  // 120: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	83,  // 121: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	86,  // 122: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	88,  // 123: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	90,  // 124: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	92,  // 125: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	94,  // 126: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	96,  // 127: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	103, // 128: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	74,  // 129: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	76,  // 130: multiraft.v1.AdminService.EraseDeletedData:input_type -> multiraft.v1.EraseDeletedDataRequest
+	105, // 131: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	115, // 132: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	119, // 133: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	117, // 134: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	107, // 135: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	110, // 136: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	7,   // 137: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	9,   // 138: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	121, // 139: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	124, // 140: multiraft.v1.AdminService.DescribeTraffic:input_type -> multiraft.v1.DescribeTrafficRequest
+	134, // 141: multiraft.v1.AdminService.RecordTopicUse:input_type -> multiraft.v1.RecordTopicUseRequest
+	5,   // 142: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
+	45,  // 143: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	21,  // 144: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	23,  // 145: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	25,  // 146: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	27,  // 147: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	30,  // 148: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	32,  // 149: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	34,  // 150: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	36,  // 151: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	39,  // 152: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	41,  // 153: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	43,  // 154: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	48,  // 155: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	51,  // 156: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	54,  // 157: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	62,  // 158: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	65,  // 159: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	79,  // 160: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	81,  // 161: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	85,  // 162: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	84,  // 163: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	87,  // 164: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	89,  // 165: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	91,  // 166: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	93,  // 167: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	95,  // 168: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	100, // 169: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	104, // 170: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	75,  // 171: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	77,  // 172: multiraft.v1.AdminService.EraseDeletedData:output_type -> multiraft.v1.EraseDeletedDataResponse
+	106, // 173: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	116, // 174: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	120, // 175: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	118, // 176: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	108, // 177: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	111, // 178: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	8,   // 179: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	12,  // 180: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	122, // 181: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	125, // 182: multiraft.v1.AdminService.DescribeTraffic:output_type -> multiraft.v1.DescribeTrafficResponse
+	135, // 183: multiraft.v1.AdminService.RecordTopicUse:output_type -> multiraft.v1.RecordTopicUseResponse
+	6,   // 184: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
+	143, // [143:185] is the sub-list for method output_type
+	101, // [101:143] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -10653,7 +11599,7 @@ func file_multiraft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   124,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

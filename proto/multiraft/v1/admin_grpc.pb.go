@@ -60,6 +60,8 @@ const (
 	AdminService_DeleteRecords_FullMethodName           = "/multiraft.v1.AdminService/DeleteRecords"
 	AdminService_GetTrace_FullMethodName                = "/multiraft.v1.AdminService/GetTrace"
 	AdminService_ListClients_FullMethodName             = "/multiraft.v1.AdminService/ListClients"
+	AdminService_DescribeTraffic_FullMethodName         = "/multiraft.v1.AdminService/DescribeTraffic"
+	AdminService_RecordTopicUse_FullMethodName          = "/multiraft.v1.AdminService/RecordTopicUse"
 	AdminService_DescribeRegistry_FullMethodName        = "/multiraft.v1.AdminService/DescribeRegistry"
 )
 
@@ -223,8 +225,13 @@ type AdminServiceClient interface {
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
 	GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (*GetTraceResponse, error)
-	// ListClients ranks the users and client IDs by their recent load on all nodes.
+	// ListClients ranks the users and client IDs by their recent load on all nodes. A user who may not
+	// describe the cluster gets only its own load.
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error)
+	// DescribeTraffic returns the sizes, rates and last use of the topics that the caller may describe.
+	DescribeTraffic(ctx context.Context, in *DescribeTrafficRequest, opts ...grpc.CallOption) (*DescribeTrafficResponse, error)
+	// RecordTopicUse is an internal RPC that stores when clients have last used topics.
+	RecordTopicUse(ctx context.Context, in *RecordTopicUseRequest, opts ...grpc.CallOption) (*RecordTopicUseResponse, error)
 	// DescribeRegistry returns the port of this node's schema registry, and whether a topic has schemas.
 	// The node does not forward the call.
 	DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error)
@@ -628,6 +635,26 @@ func (c *adminServiceClient) ListClients(ctx context.Context, in *ListClientsReq
 	return out, nil
 }
 
+func (c *adminServiceClient) DescribeTraffic(ctx context.Context, in *DescribeTrafficRequest, opts ...grpc.CallOption) (*DescribeTrafficResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeTrafficResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeTraffic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) RecordTopicUse(ctx context.Context, in *RecordTopicUseRequest, opts ...grpc.CallOption) (*RecordTopicUseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecordTopicUseResponse)
+	err := c.cc.Invoke(ctx, AdminService_RecordTopicUse_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeRegistryResponse)
@@ -798,8 +825,13 @@ type AdminServiceServer interface {
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
 	GetTrace(context.Context, *GetTraceRequest) (*GetTraceResponse, error)
-	// ListClients ranks the users and client IDs by their recent load on all nodes.
+	// ListClients ranks the users and client IDs by their recent load on all nodes. A user who may not
+	// describe the cluster gets only its own load.
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error)
+	// DescribeTraffic returns the sizes, rates and last use of the topics that the caller may describe.
+	DescribeTraffic(context.Context, *DescribeTrafficRequest) (*DescribeTrafficResponse, error)
+	// RecordTopicUse is an internal RPC that stores when clients have last used topics.
+	RecordTopicUse(context.Context, *RecordTopicUseRequest) (*RecordTopicUseResponse, error)
 	// DescribeRegistry returns the port of this node's schema registry, and whether a topic has schemas.
 	// The node does not forward the call.
 	DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error)
@@ -929,6 +961,12 @@ func (UnimplementedAdminServiceServer) GetTrace(context.Context, *GetTraceReques
 }
 func (UnimplementedAdminServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeTraffic(context.Context, *DescribeTrafficRequest) (*DescribeTrafficResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeTraffic not implemented")
+}
+func (UnimplementedAdminServiceServer) RecordTopicUse(context.Context, *RecordTopicUseRequest) (*RecordTopicUseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordTopicUse not implemented")
 }
 func (UnimplementedAdminServiceServer) DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeRegistry not implemented")
@@ -1656,6 +1694,42 @@ func _AdminService_ListClients_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_DescribeTraffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeTrafficRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeTraffic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeTraffic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeTraffic(ctx, req.(*DescribeTrafficRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_RecordTopicUse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecordTopicUseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RecordTopicUse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RecordTopicUse_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RecordTopicUse(ctx, req.(*RecordTopicUseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_DescribeRegistry_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DescribeRegistryRequest)
 	if err := dec(in); err != nil {
@@ -1836,6 +1910,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListClients",
 			Handler:    _AdminService_ListClients_Handler,
+		},
+		{
+			MethodName: "DescribeTraffic",
+			Handler:    _AdminService_DescribeTraffic_Handler,
+		},
+		{
+			MethodName: "RecordTopicUse",
+			Handler:    _AdminService_RecordTopicUse_Handler,
 		},
 		{
 			MethodName: "DescribeRegistry",

@@ -174,6 +174,33 @@ func (s *AccessAdmin) ListUsers(
 				"user listed in --admins")
 	}
 
+	resp, err := s.listAllUsers(ctx, req)
+	if err != nil || !req.GetAcceptsOwnQuotas() || s.deps.Config.Authorizer.Sees(ctx, acl.ClusterResource) {
+		return resp, err
+	}
+	return quotasOfUser(resp, access.UserFromContext(ctx)), nil
+}
+
+// quotasOfUser returns the quotas that can apply to a user: its own, the defaults, and those that all
+// users of a client ID share.
+func quotasOfUser(all *multiraftv1.ListUsersResponse, user string) *multiraftv1.ListUsersResponse {
+	own := &multiraftv1.ListUsersResponse{OnlyUser: access.ClientText(user), Quota: all.GetQuota()}
+	for _, u := range all.GetUsers() {
+		if u.GetName() == user {
+			own.Users = append(own.Users, &multiraftv1.UserSummary{Name: user, Quota: u.GetQuota()})
+		}
+	}
+	for _, q := range all.GetClientQuotas() {
+		if q.GetUser() == "" || q.GetUser() == user {
+			own.ClientQuotas = append(own.ClientQuotas, q)
+		}
+	}
+	return own
+}
+
+func (s *AccessAdmin) listAllUsers(
+	ctx context.Context, req *multiraftv1.ListUsersRequest,
+) (*multiraftv1.ListUsersResponse, error) {
 	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{
 			Authorization:          s.deps.Config.Authorizer.On(),

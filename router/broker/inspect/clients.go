@@ -1,10 +1,13 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
 )
 
@@ -12,7 +15,8 @@ import (
 // cluster without doing so on any node.
 const nodeRowsMin = 200
 
-// ListClients ranks the users and client IDs by their recent load on all nodes.
+// ListClients ranks the users and client IDs by their recent load on all nodes. A caller who may not
+// describe the cluster gets only its own.
 func (s *StatusReporter) ListClients(
 	ctx context.Context, req *multiraftv1.ListClientsRequest,
 ) (*multiraftv1.ListClientsResponse, error) {
@@ -21,27 +25,26 @@ func (s *StatusReporter) ListClients(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ranking, err := usage.ParseRanking(req)
+	own := &multiraftv1.ListClientsRequest{Sort: req.GetSort(), Limit: req.GetLimit(), User: req.GetUser()}
+	if !s.deps.Config.Authorizer.Sees(ctx, acl.ClusterResource) {
+		own.User = cmp.Or(access.UserFromContext(ctx), access.AnonymousUser)
+	}
+	own.User = access.ClientText(own.GetUser())
+
+	ranking, err := usage.ParseRanking(own)
 	if err != nil {
 		return nil, err
 	}
 
-	// Naming one Raft group keeps a node from listing all of its replicas.
-	query := &multiraftv1.NodeStatusRequest{
-		GroupIds: []uint64{uint64(raftcore.MetadataGroup)},
-		Clients:  &multiraftv1.ListClientsRequest{Sort: req.GetSort(), Limit: max(req.GetLimit(), nodeRowsMin)},
-	}
-	nodes := s.liveNodes()
-	responses := s.statusCollector.QueryNodesConcurrently(ctx, nodes,
-		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-			return s.statusCollector.QueryNodeStatus(ctx, n, query)
-		})
-	s.statusCollector.retryStatusQueriesViaRelay(ctx, responses, nodes, query)
+	own.Limit = max(own.GetLimit(), nodeRowsMin)
+	responses := s.queryLiveNodes(ctx, &multiraftv1.NodeStatusRequest{Clients: own})
 
 	var reports []*multiraftv1.ListClientsResponse
 	var missing []uint64
 	for _, n := range s.deps.Backend.Table().Meta.Nodes() {
-		if report := responses[raftcore.NodeID(n.GetNodeId())].GetClients(); report != nil {
+		// A node of release 0.6.0 cannot select a user.
+		report := responses[raftcore.NodeID(n.GetNodeId())].GetClients()
+		if report != nil && report.GetOnlyUser() == own.GetUser() {
 			reports = append(reports, report)
 		} else {
 			missing = append(missing, n.GetNodeId())

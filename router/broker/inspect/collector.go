@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/lag"
 	"github.com/multiraftd/multiraftd/router/broker/logins"
 	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -26,6 +27,7 @@ type Collector struct {
 	lagTracker     *lag.Tracker
 	logins         *logins.Limiter
 	usage          *usage.Tracker
+	traffic        *traffic.Tracker
 	invalidRecords *invalidrecords.Tracker
 
 	// QueueReport checks the queue partitions that this node leads. It must be set before the first
@@ -47,6 +49,7 @@ func NewCollector(d *request.Deps, lagTracker *lag.Tracker) *Collector {
 		lagTracker:     lagTracker,
 		logins:         d.Logins,
 		usage:          d.Usage,
+		traffic:        d.Traffic,
 		invalidRecords: d.InvalidRecords,
 	}
 }
@@ -86,7 +89,7 @@ func (s *Collector) nodeStatus(
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}
-	resp.Clients = s.localClients(req.GetClients())
+	resp.Clients, resp.Traffic = s.localClients(req.GetClients()), s.localTraffic(req.GetTraffic())
 	resp.SuperUsersHash = s.cfg.Authorizer.AdminsHash()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()

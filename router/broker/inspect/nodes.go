@@ -45,6 +45,15 @@ func (s *Collector) QueryStatusWithRelay(
 	return responses
 }
 
+// queryLiveNodes sends req to the nodes that are not known to be down, and asks for no partition's status.
+func (s *StatusReporter) queryLiveNodes(
+	ctx context.Context, req *multiraftv1.NodeStatusRequest,
+) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+	// Naming one Raft group keeps a node from listing all of its replicas.
+	req.GroupIds = []uint64{uint64(raftcore.MetadataGroup)}
+	return s.statusCollector.QueryStatusWithRelay(ctx, s.liveNodes(), req)
+}
+
 // QueryNodesConcurrently calls query for each node. Nodes that fail or do not respond in time are
 // missing from the result.
 func (s *Collector) QueryNodesConcurrently(

@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker/request"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -293,10 +294,13 @@ func (f *fetcher) readAndSettle(
 		return err
 	}
 
+	sent := traffic.Counts{BytesOut: uint64(c.Bytes)}
 	for _, d := range c.Sent {
-		f.records += int(d.Len())
+		sent.RecordsOut += uint64(d.Len())
 	}
+	f.service.deps.Traffic.Count(h, traffic.ClientOf(ctx), sent)
 
+	f.records += int(sent.RecordsOut)
 	f.bytes += c.Bytes
 	f.mustRespond = true
 	f.isFull = res.IsLastAttempt || f.records >= f.RecordsMax || f.bytes >= f.BytesMax ||

@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker/flow"
 	"github.com/multiraftd/multiraftd/router/broker/invalidrecords"
 	"github.com/multiraftd/multiraftd/router/broker/logins"
+	"github.com/multiraftd/multiraftd/router/broker/traffic"
 	"github.com/multiraftd/multiraftd/router/broker/usage"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -121,6 +122,7 @@ type Deps struct {
 	Routes      *RouteFinder
 	Proposer    *Proposer
 	Usage       *usage.Tracker
+	Traffic     *traffic.Tracker
 	Logins      *logins.Limiter
 
 	InvalidRecords *invalidrecords.Tracker
@@ -152,6 +154,7 @@ func NewDeps(cfg Config) *Deps {
 			metadataChanges: flow.NewFairQueue(concurrentMetadataChangesMax),
 		},
 		Usage:          usage.NewTracker(cfg.Quotas),
+		Traffic:        traffic.NewTracker(func() *dispatch.Table { return cfg.Backend.Table() }),
 		Logins:         logins.NewLimiter(meta, logger),
 		InvalidRecords: invalidrecords.NewTracker(meta, logger),
 	}

@@ -57,8 +57,9 @@ var accessService = newService("AccessService", []*RPC{
 		}),
 	},
 	{
-		Name:      "ListUsers",
-		Purpose:   "Lists all users. Comparing passwords needs the alter permission on the cluster.",
+		Name: "ListUsers",
+		Purpose: "Lists all users and quotas. Comparing passwords needs the alter permission on the cluster. " +
+			"A user needs no permission for its own quotas.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Describe, "cluster", authorizeListUsers)},
 		Reasons:   nodeReasons(reason.NotAllowed),
@@ -111,6 +112,8 @@ func authorizeListUsers(a *Authorizer, r *multiraftv1.ListUsersRequest) error {
 		if err := a.authorizeClusterOp(acl.Alter); err != nil {
 			return err
 		}
+	} else if r.GetAcceptsOwnQuotas() && access.UserFromContext(a.ctx) != "" {
+		return nil
 	}
 	return a.authorizeClusterOp(acl.Describe)
 }

@@ -6,6 +6,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -198,11 +199,27 @@ var adminService = newService("AdminService", []*RPC{
 		Reasons:   nodeReasons(),
 	},
 	{
-		Name:      "ListClients",
-		Purpose:   "Ranks the users and client IDs by their recent load on all nodes.",
+		Name: "ListClients",
+		Purpose: "Ranks the users and client IDs by their recent load on all nodes. A user needs no permission " +
+			"for its own load.",
 		HandledBy: "StatusReporter",
-		Requires:  []Permission{onCluster(acl.Describe)},
+		Requires:  []Permission{newPermission(acl.Describe, "cluster", authorizeListClients)},
 		Reasons:   nodeReasons(reason.InvalidArgument),
+	},
+	{
+		Name: "DescribeTraffic",
+		Purpose: "Returns the sizes, rates and last use of the topics that the caller may describe, or the " +
+			"[clients](monitoring.md#who-uses-what) of one topic.",
+		HandledBy: "StatusReporter",
+		Requires:  []Permission{newPermission(acl.Describe, "topic:orders", authorizeDescribeTraffic)},
+		Reasons:   nodeReasons(reason.UnknownTopic),
+	},
+	{
+		Name:      "RecordTopicUse",
+		Purpose:   "Internal: a node calls this RPC to store when clients have last used topics.",
+		HandledBy: "TopicAdmin",
+		Requires:  []Permission{onCluster(acl.ClusterAction)},
+		Reasons:   leaderReasons(reason.InvalidArgument),
 	},
 	{
 		Name:      "NodeStatus",
@@ -456,4 +473,20 @@ func toChangeReplicationFactor() Permission {
 		func(r *multiraftv1.AlterTopicRequest) bool { return r.Replicas != nil }, onCluster(acl.Alter))
 	p.ACLs = slices.Concat(onTopic(acl.AlterConfigs).ACLs, p.ACLs)
 	return p
+}
+
+// authorizeListClients lets a user who has logged in ask for its own load. The handler omits the others.
+func authorizeListClients(a *Authorizer, r *multiraftv1.ListClientsRequest) error {
+	if user := access.UserFromContext(a.ctx); user != "" && (r.GetUser() == "" || r.GetUser() == user) {
+		return nil
+	}
+	return a.authorizeClusterOp(acl.Describe)
+}
+
+// authorizeDescribeTraffic allows a request for all topics. The handler omits the hidden ones.
+func authorizeDescribeTraffic(a *Authorizer, r *multiraftv1.DescribeTrafficRequest) error {
+	if r.GetTopic() == "" {
+		return nil
+	}
+	return onTopicName(acl.Describe).check(a, r)
 }

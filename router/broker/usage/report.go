@@ -33,6 +33,7 @@ var measures = map[string]func(*row) float64{
 type Ranking struct {
 	measure func(*row) float64
 	limit   int
+	user    string // empty for all users
 }
 
 // ParseRanking validates a request.
@@ -46,18 +47,24 @@ func ParseRanking(req *multiraftv1.ListClientsRequest) (Ranking, error) {
 		return Ranking{}, reason.InvalidField("limit", "cannot list %d clients: the limit is %d", req.GetLimit(),
 			RowsMax)
 	}
-	return Ranking{measure, cmp.Or(int(req.GetLimit()), rowsDefault)}, nil
+	return Ranking{measure, cmp.Or(int(req.GetLimit()), rowsDefault), req.GetUser()}, nil
 }
 
 // Report ranks the clients of this node.
 func (t *Tracker) Report(r Ranking) *multiraftv1.ListClientsResponse {
-	rows := t.snapshot()
-	return &multiraftv1.ListClientsResponse{Users: r.rank(rows, keyOfUser), Clients: r.rank(rows, keyOfClient)}
+	rows := slices.DeleteFunc(t.snapshot(), func(one *row) bool { return r.user != "" && one.GetUser() != r.user })
+	return r.rankBoth(rows, rows)
+}
+
+func (r Ranking) rankBoth(users, clients []*row) *multiraftv1.ListClientsResponse {
+	return &multiraftv1.ListClientsResponse{
+		Users: r.rank(users, keyOfUser), Clients: r.rank(clients, keyOfClient), OnlyUser: r.user,
+	}
 }
 
 // BusiestUsers returns the users with the most request time on this node.
 func (t *Tracker) BusiestUsers(count int) []*multiraftv1.ClientUsage {
-	return Ranking{measures["time"], count}.rank(t.snapshot(), keyOfUser)
+	return Ranking{measure: measures["time"], limit: count}.rank(t.snapshot(), keyOfUser)
 }
 
 // Merge adds up the reports of several nodes.
@@ -67,7 +74,7 @@ func (r Ranking) Merge(reports []*multiraftv1.ListClientsResponse) *multiraftv1.
 		users = append(users, report.GetUsers()...)
 		clients = append(clients, report.GetClients()...)
 	}
-	return &multiraftv1.ListClientsResponse{Users: r.rank(users, keyOfUser), Clients: r.rank(clients, keyOfClient)}
+	return r.rankBoth(users, clients)
 }
 
 // snapshot returns one row for each connection, and for each client in each window.

@@ -191,7 +191,7 @@ func (e *exporter) addQuota(entity accessspec.Entity) {
 		}
 
 		// The form with a unit may be rounded.
-		text, exact := flagvalue.FormatQuotaLimit(k, limit), ""
+		text, exact := k.FormatLimit(limit), ""
 		if parsed, err := flagvalue.ParseQuotaLimit(k, text); err != nil || parsed != limit {
 			exact = strconv.FormatFloat(limit, 'f', -1, 64)
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
@@ -53,12 +52,12 @@ func (p *planner) planQuota(q quotaSpec) *item {
 			it.removals = append(it.removals, "remove "+k.String())
 		case slices.Contains(changed, k.String()) || p.enforces && wanted != 0:
 			change.Values[k] = wanted
-			descriptions = append(descriptions, fmt.Sprintf("set %s to %s", k, flagvalue.FormatQuotaLimit(k, wanted)))
+			descriptions = append(descriptions, fmt.Sprintf("set %s to %s", k, k.FormatLimit(wanted)))
 		case wanted != 0 && current == 0:
 			it.notef("%s is in the file but not in the cluster, and is not set again without --enforce", k)
 		case wanted != 0:
-			it.noteDifference(k.String(), flagvalue.FormatQuotaLimit(k, current),
-				flagvalue.FormatQuotaLimit(k, wanted))
+			it.noteDifference(k.String(), k.FormatLimit(current),
+				k.FormatLimit(wanted))
 		}
 	}
 

@@ -2,7 +2,6 @@ package flagvalue
 
 import (
 	"errors"
-	"math"
 	"strconv"
 	"strings"
 
@@ -38,38 +37,4 @@ func ParseQuotaLimit(k accessspec.Key, text string) (limit float64, err error) {
 		return 0, err
 	}
 	return limit, k.Validate(limit)
-}
-
-// FormatQuotaLimit formats a limit so that ParseQuotaLimit accepts the result.
-func FormatQuotaLimit(k accessspec.Key, limit float64) string {
-	switch {
-	case limit >= accessspec.Unlimited:
-		return Unlimited
-	case k.IsByteRate():
-		return FormatRate(uint64(limit))
-	case k == accessspec.RequestPercentage:
-		return strconv.FormatFloat(limit, 'f', -1, 64) + "%"
-	}
-	return strconv.FormatFloat(limit, 'f', -1, 64) + "/s"
-}
-
-// rateUnits lists the units for printing a rate. They are powers of 1000, as is usual for network
-// throughput.
-var rateUnits = []struct {
-	suffix string
-	factor uint64
-}{{"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}}
-
-// FormatRate formats bytes per second, where 0 is unlimited.
-func FormatRate(bytesPerSecond uint64) string {
-	if bytesPerSecond == 0 {
-		return Unlimited
-	}
-
-	for _, u := range rateUnits {
-		if bytesPerSecond%u.factor == 0 {
-			return strconv.FormatUint(bytesPerSecond/u.factor, 10) + u.suffix + "/s"
-		}
-	}
-	return FormatSize(int64(min(bytesPerSecond, math.MaxInt64))) + "/s"
 }

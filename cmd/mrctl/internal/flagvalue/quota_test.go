@@ -18,7 +18,7 @@ func FuzzParseQuotaLimit(f *testing.F) {
 			return
 		}
 
-		formatted := FormatQuotaLimit(k, limit)
+		formatted := k.FormatLimit(limit)
 		if again, err := ParseQuotaLimit(k, formatted); err != nil || again != min(limit, accessspec.Unlimited) {
 			t.Errorf("ParseQuotaLimit(%s, %q) = %v, %v, want %v", k, formatted, again, err, limit)
 		}

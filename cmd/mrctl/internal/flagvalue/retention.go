@@ -42,10 +42,5 @@ func FormatSize(bytes int64) string {
 	if bytes == 0 {
 		return Unlimited
 	}
-
-	number, unit, _ := strings.Cut(units.FormatSize(bytes), " ")
-	if strings.HasPrefix(unit, "byte") {
-		return number
-	}
-	return number + unit
+	return units.FormatSizeAsWord(bytes)
 }

@@ -81,15 +81,20 @@ func (f *entityFlags) entity(cmd *cobra.Command) (accessspec.Entity, error) {
 func newQuotaListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
-		Short:   "List all quotas",
+		Short:   "List all quotas, or without a permission those that can apply to you",
 		Example: cli.FormatExamples("mrctl quota list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				users, err := c.ListUsers(ctx)
+				users, err := c.ListQuotas(ctx)
 				if err != nil {
 					return err
 				}
+				if users.GetOnlyUser() != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(),
+						"The quotas of other users are not shown without the describe permission on the cluster.")
+				}
+
 				table := accessspec.NewQuotaTable(users)
 				return printQuotas(o, cmd, table, table.Entities()...)
 			})
@@ -231,7 +236,7 @@ func printQuotas(o *cli.Options, cmd *cobra.Command, table accessspec.QuotaTable
 			for k := range accessspec.QuotaKeyCount {
 				text := "-"
 				if limit := table[e][k]; limit != 0 {
-					text = flagvalue.FormatQuotaLimit(k, limit)
+					text = k.FormatLimit(limit)
 				}
 				fmt.Fprintf(w, "\t%s", text)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -27,9 +28,9 @@ type rateLimit struct {
 
 func (p rateLimit) String() string {
 	if p.OverridesDefault || p.BytesPerSecond == 0 {
-		return flagvalue.FormatRate(p.BytesPerSecond)
+		return units.FormatRate(p.BytesPerSecond)
 	}
-	return flagvalue.FormatRate(p.BytesPerSecond) + " (" + defaultQuotaKeyword + ")"
+	return units.FormatRate(p.BytesPerSecond) + " (" + defaultQuotaKeyword + ")"
 }
 
 // quota limits the combined throughput of a user's clients on each node.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 func TestParseRateRoundTrip(t *testing.T) {
@@ -24,8 +25,8 @@ func TestParseRateRoundTrip(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("parseRate(%q) = %d, %v, want %d", in, got, err, want)
 		}
-		if back, err := parseRate(flagvalue.FormatRate(got)); err != nil || back != got {
-			t.Errorf("round trip of %q: parseRate(%q) = %d, %v, want %d", in, flagvalue.FormatRate(got), back, err, got)
+		if back, err := parseRate(units.FormatRate(got)); err != nil || back != got {
+			t.Errorf("round trip of %q: parseRate(%q) = %d, %v, want %d", in, units.FormatRate(got), back, err, got)
 		}
 	}
 

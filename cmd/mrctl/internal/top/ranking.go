@@ -8,17 +8,14 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/internal/units"
-	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-// nameRunesMax keeps one long name from widening the whole table. The JSON output has all of it.
-const nameRunesMax = 60
 
 type ranking struct {
 	Users        []row    `json:"users"`
 	Clients      []row    `json:"clients"`
 	MissingNodes []uint64 `json:"missing_nodes"`
+	OnlyUser     string   `json:"only_user,omitempty"`
 }
 
 type row struct {
@@ -39,7 +36,10 @@ type row struct {
 }
 
 func newRanking(resp *multiraftv1.ListClientsResponse) ranking {
-	return ranking{newRows(resp.GetUsers()), newRows(resp.GetClients()), output.EmptyIfNil(resp.GetMissingNodes())}
+	return ranking{
+		newRows(resp.GetUsers()), newRows(resp.GetClients()), output.EmptyIfNil(resp.GetMissingNodes()),
+		resp.GetOnlyUser(),
+	}
 }
 
 func newRows(all []*multiraftv1.ClientUsage) []row {
@@ -82,6 +82,9 @@ func (r ranking) writeText(w io.Writer) {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", c.userText(), c.clientText(), c.loadText())
 	}
 
+	if r.OnlyUser != "" {
+		fmt.Fprintln(w, "\nOther users are not shown without the describe permission on the cluster.")
+	}
 	if len(r.MissingNodes) > 0 {
 		fmt.Fprintf(w, "\nThese nodes did not report their clients: %s\n", output.FormatList(r.MissingNodes))
 	}
@@ -91,14 +94,14 @@ func (r row) userText() string {
 	if r.User == "" {
 		return "(other users)"
 	}
-	return cell(r.User)
+	return output.ClientCell(r.User)
 }
 
 func (r row) clientText() string {
 	if r.OtherClients {
 		return "(other client IDs)"
 	}
-	return cell(r.ClientID)
+	return output.ClientCell(r.ClientID)
 }
 
 func (r row) loadText() string {
@@ -110,13 +113,6 @@ func (r row) loadText() string {
 	return fmt.Sprintf("%.1f%%\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s", r.RequestPercentage,
 		units.FormatRounded(r.RequestRate), units.FormatRoundedSize(r.BytesInRate),
 		units.FormatRoundedSize(r.BytesOutRate), r.Connections, units.FormatRounded(r.ErrorRate), throttle,
-		cell(r.TopRequest), output.DashIfEmpty(strings.Join(r.Hosts, ",")), cell(strings.Join(r.Libraries, ", ")))
-}
-
-// cell returns text from a client in a form that cannot break the table.
-func cell(text string) string {
-	if runes := []rune(text); len(runes) > nameRunesMax {
-		text = string(runes[:nameRunesMax]) + "..."
-	}
-	return output.DashIfEmpty(usertext.Printable(text))
+		output.ClientCell(r.TopRequest), output.DashIfEmpty(strings.Join(r.Hosts, ",")),
+		output.ClientCell(strings.Join(r.Libraries, ", ")))
 }

@@ -43,13 +43,20 @@ type Summary struct {
 
 	RetentionMs    int64 `json:"retention_ms"`    // 0 means unlimited
 	RetentionBytes int64 `json:"retention_bytes"` // 0 means unlimited
+
+	Traffic *Traffic `json:"traffic,omitempty"`
 }
 
 func newListCommand(o *cli.Options) *cobra.Command {
 	var deleted, blocked bool
 	cmd := &cobra.Command{
 		Use:   "list [--deleted | --blocked]",
-		Short: "List topics",
+		Short: "List topics, with their sizes, traffic and last use",
+		Long: `List topics, with their sizes, traffic and last use.
+
+SIZE counts one replica of each partition, and the records in the bucket. IN/S and OUT/S are
+the bytes that clients produced and consumed over the last 5 to 10 seconds. A question mark
+stands for a value that no node has reported.`,
 		Example: cli.FormatExamples(
 			"mrctl topic list",
 			"mrctl topic list --deleted",
@@ -73,17 +80,19 @@ func newListCommand(o *cli.Options) *cobra.Command {
 					o.WarnIfAnonymous(ctx, c)
 				}
 
+				traffic := queryTraffic(ctx, c, "", cmd.ErrOrStderr())
 				lines := make([]Summary, 0, len(topics))
 				for _, t := range topics {
 					lines = append(lines, Summary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(),
-						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()})
+						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes(), traffic[t.GetTopicId()]})
 				}
 
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
-					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
+					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES\t"+trafficHeader)
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.PartitionCount, l.ReplicationFactor,
-							flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%s\n", l.Name, l.PartitionCount, l.ReplicationFactor,
+							flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes),
+							l.Traffic.cells())
 					}
 				})
 			})
@@ -118,6 +127,8 @@ type Description struct {
 	// RetentionPausedUntilMs is the Unix time at which time-based retention resumes.
 	RetentionPausedUntilMs int64 `json:"retention_paused_until_ms,omitempty"`
 
+	Traffic *Traffic `json:"traffic,omitempty"`
+
 	leaderPreferenceText string
 }
 
@@ -142,7 +153,7 @@ type partitionDescription struct {
 func newDescribeCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe NAME",
-		Short: "Show a topic's settings and the leader, replicas and offsets of each partition",
+		Short: "Show a topic's settings, partitions, traffic, producers and consumers",
 		Long: `Show a topic's settings and the leader, replicas and offsets of each partition.
 
 The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
@@ -155,6 +166,9 @@ transaction holds back consumers. To find the transaction, run "mrctl txn list".
 For a tiered topic, another table shows how much of each partition is on the nodes and in
 the bucket.
 
+The last tables show the topic's size and traffic, as in "mrctl topic list", and its 16 latest
+producers and consumers.
+
 Kafka topic settings are listed only if they were set explicitly. If cleanup.policy
 includes compact, the COMPACTION line shows whether the topic is being compacted.`,
 		Example: cli.FormatExamples("mrctl topic describe orders"),
@@ -165,6 +179,7 @@ includes compact, the COMPACTION line shows whether the topic is being compacted
 				if err != nil {
 					return err
 				}
+				desc.Traffic = queryTraffic(ctx, c, desc.Name, cmd.ErrOrStderr())[desc.ID]
 				return o.PrintJSONOrText(cmd.OutOrStdout(), desc, desc.writeText)
 			})
 		},
@@ -275,6 +290,7 @@ func (t *Description) writeText(w io.Writer) {
 		}
 	}
 	writeTieringTable(w, t.Partitions)
+	t.Traffic.writeText(w)
 }
 
 func formatOffsetOrDash(offset int64) string {

@@ -236,6 +236,7 @@ type Command struct {
 	//	*Command_ExpireIdleState
 	//	*Command_SetSessionKey
 	//	*Command_SignOut
+	//	*Command_RecordTopicUse
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -620,6 +621,15 @@ func (x *Command) GetSignOut() *SignOut {
 	return nil
 }
 
+func (x *Command) GetRecordTopicUse() *TopicClients {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordTopicUse); ok {
+			return x.RecordTopicUse
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -815,6 +825,11 @@ type Command_SignOut struct {
 	SignOut *SignOut `protobuf:"bytes,47,opt,name=sign_out,json=signOut,proto3,oneof"`
 }
 
+type Command_RecordTopicUse struct {
+	// Stores when clients have last used topics. Since version 12.
+	RecordTopicUse *TopicClients `protobuf:"bytes,48,opt,name=record_topic_use,json=recordTopicUse,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -890,6 +905,8 @@ func (*Command_ExpireIdleState) isCommand_Command() {}
 func (*Command_SetSessionKey) isCommand_Command() {}
 
 func (*Command_SignOut) isCommand_Command() {}
+
+func (*Command_RecordTopicUse) isCommand_Command() {}
 
 // RemoteStorage records which bucket the cluster uses, and whether it may delete objects there.
 // Stored in the state machine since version 10.
@@ -6417,6 +6434,134 @@ func (x *TopicRestore) GetStartMs() int64 {
 	return 0
 }
 
+// TopicClients lists uses of topics. Those of each topic are stored in one such message, latest first.
+type TopicClients struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The uses.
+	Clients       []*TopicClient `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicClients) Reset() {
+	*x = TopicClients{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicClients) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicClients) ProtoMessage() {}
+
+func (x *TopicClients) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicClients.ProtoReflect.Descriptor instead.
+func (*TopicClients) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *TopicClients) GetClients() []*TopicClient {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// TopicClient is the last use of a topic by a producer or a consumer.
+type TopicClient struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// User name.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// Client ID.
+	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// False for a producer.
+	IsConsumer bool `protobuf:"varint,4,opt,name=is_consumer,json=isConsumer,proto3" json:"is_consumer,omitempty"`
+	// Unix time in milliseconds.
+	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicClient) Reset() {
+	*x = TopicClient{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicClient) ProtoMessage() {}
+
+func (x *TopicClient) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicClient.ProtoReflect.Descriptor instead.
+func (*TopicClient) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *TopicClient) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *TopicClient) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *TopicClient) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *TopicClient) GetIsConsumer() bool {
+	if x != nil {
+		return x.IsConsumer
+	}
+	return false
+}
+
+func (x *TopicClient) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 // Entry is the cut of one topic.
 type PromoteMirrors_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6430,7 +6575,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[73]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6442,7 +6587,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[73]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6476,7 +6621,7 @@ var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xc2\x15\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\x8f\x16\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -6519,7 +6664,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\fset_demotion\x18, \x01(\v2\x1e.multiraft.meta.v1.SetDemotionH\x00R\vsetDemotion\x12,\n" +
 	"\x11expire_idle_state\x18- \x01(\x03H\x00R\x0fexpireIdleState\x12(\n" +
 	"\x0fset_session_key\x18. \x01(\fH\x00R\rsetSessionKey\x127\n" +
-	"\bsign_out\x18/ \x01(\v2\x1a.multiraft.meta.v1.SignOutH\x00R\asignOutB\t\n" +
+	"\bsign_out\x18/ \x01(\v2\x1a.multiraft.meta.v1.SignOutH\x00R\asignOut\x12K\n" +
+	"\x10record_topic_use\x180 \x01(\v2\x1f.multiraft.meta.v1.TopicClientsH\x00R\x0erecordTopicUseB\t\n" +
 	"\acommand\"\xf9\x01\n" +
 	"\rRemoteStorage\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
@@ -6993,7 +7139,16 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bfinished\x18\x02 \x01(\bR\bfinished\x12'\n" +
 	"\x0fschemas_unknown\x18\x03 \x01(\bR\x0eschemasUnknown\x12\x19\n" +
-	"\bstart_ms\x18\x04 \x01(\x03R\astartMs*L\n" +
+	"\bstart_ms\x18\x04 \x01(\x03R\astartMs\"H\n" +
+	"\fTopicClients\x128\n" +
+	"\aclients\x18\x01 \x03(\v2\x1e.multiraft.meta.v1.TopicClientR\aclients\"\x93\x01\n" +
+	"\vTopicClient\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
+	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x1f\n" +
+	"\vis_consumer\x18\x04 \x01(\bR\n" +
+	"isConsumer\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs*L\n" +
 	"\bDemotion\x12\x18\n" +
 	"\x14DEMOTION_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDEMOTION_MANUAL\x10\x01\x12\x11\n" +
@@ -7023,7 +7178,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(Demotion)(0),                // 0: multiraft.meta.v1.Demotion
 	(NodeState)(0),               // 1: multiraft.meta.v1.NodeState
@@ -7099,11 +7254,13 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*Allocators)(nil),           // 71: multiraft.meta.v1.Allocators
 	(*Membership)(nil),           // 72: multiraft.meta.v1.Membership
 	(*TopicRestore)(nil),         // 73: multiraft.meta.v1.TopicRestore
-	nil,                          // 74: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 75: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 76: multiraft.meta.v1.PromoteMirrors.Entry
-	nil,                          // 77: multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	nil,                          // 78: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	(*TopicClients)(nil),         // 74: multiraft.meta.v1.TopicClients
+	(*TopicClient)(nil),          // 75: multiraft.meta.v1.TopicClient
+	nil,                          // 76: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 77: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 78: multiraft.meta.v1.PromoteMirrors.Entry
+	nil,                          // 79: multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	nil,                          // 80: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	46, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
@@ -7141,71 +7298,73 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	5,  // 32: multiraft.meta.v1.Command.date_purged_topic:type_name -> multiraft.meta.v1.PurgedTopic
 	61, // 33: multiraft.meta.v1.Command.set_demotion:type_name -> multiraft.meta.v1.SetDemotion
 	35, // 34: multiraft.meta.v1.Command.sign_out:type_name -> multiraft.meta.v1.SignOut
-	74, // 35: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
-	7,  // 36: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
-	8,  // 37: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	75, // 38: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	7,  // 39: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	10, // 40: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
-	8,  // 41: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	7,  // 42: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	16, // 43: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
-	14, // 44: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
-	15, // 45: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
-	15, // 46: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
-	13, // 47: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	76, // 48: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
-	16, // 49: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
-	20, // 50: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	50, // 51: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
-	77, // 52: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	70, // 53: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	30, // 54: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	30, // 55: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
-	65, // 56: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	31, // 57: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	36, // 58: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	40, // 59: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	40, // 60: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	38, // 61: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	39, // 62: multiraft.meta.v1.ChangeAccess.client_quotas:type_name -> multiraft.meta.v1.ClientQuota
-	38, // 63: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	35, // 64: multiraft.meta.v1.ConsoleSessions.sign_outs:type_name -> multiraft.meta.v1.SignOut
-	37, // 65: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	38, // 66: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	48, // 67: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	60, // 68: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	49, // 69: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	48, // 70: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	13, // 71: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	73, // 72: multiraft.meta.v1.CreateTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
-	50, // 73: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	78, // 74: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
-	50, // 75: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	73, // 76: multiraft.meta.v1.AlterTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
-	60, // 77: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	1,  // 78: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	2,  // 79: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	1,  // 80: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	0,  // 81: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
-	0,  // 82: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
-	65, // 83: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	2,  // 84: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	65, // 85: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	66, // 86: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	65, // 87: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	65, // 88: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	31, // 89: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	69, // 90: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	49, // 91: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	13, // 92: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	73, // 93: multiraft.meta.v1.Topic.restore:type_name -> multiraft.meta.v1.TopicRestore
-	65, // 94: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	95, // [95:95] is the sub-list for method output_type
-	95, // [95:95] is the sub-list for method input_type
-	95, // [95:95] is the sub-list for extension type_name
-	95, // [95:95] is the sub-list for extension extendee
-	0,  // [0:95] is the sub-list for field type_name
+	74, // 35: multiraft.meta.v1.Command.record_topic_use:type_name -> multiraft.meta.v1.TopicClients
+	76, // 36: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	7,  // 37: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
+	8,  // 38: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	77, // 39: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	7,  // 40: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	10, // 41: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
+	8,  // 42: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	7,  // 43: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	16, // 44: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	14, // 45: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
+	15, // 46: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
+	15, // 47: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
+	13, // 48: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	78, // 49: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	16, // 50: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	20, // 51: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	50, // 52: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
+	79, // 53: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	70, // 54: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	30, // 55: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	30, // 56: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
+	65, // 57: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	31, // 58: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	36, // 59: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	40, // 60: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	40, // 61: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	38, // 62: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	39, // 63: multiraft.meta.v1.ChangeAccess.client_quotas:type_name -> multiraft.meta.v1.ClientQuota
+	38, // 64: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	35, // 65: multiraft.meta.v1.ConsoleSessions.sign_outs:type_name -> multiraft.meta.v1.SignOut
+	37, // 66: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	38, // 67: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	48, // 68: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	60, // 69: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	49, // 70: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	48, // 71: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	13, // 72: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	73, // 73: multiraft.meta.v1.CreateTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	50, // 74: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	80, // 75: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	50, // 76: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	73, // 77: multiraft.meta.v1.AlterTopic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	60, // 78: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	1,  // 79: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	2,  // 80: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	1,  // 81: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	0,  // 82: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
+	0,  // 83: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
+	65, // 84: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	2,  // 85: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	65, // 86: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	66, // 87: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	65, // 88: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	65, // 89: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	31, // 90: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	69, // 91: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	49, // 92: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	13, // 93: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	73, // 94: multiraft.meta.v1.Topic.restore:type_name -> multiraft.meta.v1.TopicRestore
+	65, // 95: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	75, // 96: multiraft.meta.v1.TopicClients.clients:type_name -> multiraft.meta.v1.TopicClient
+	97, // [97:97] is the sub-list for method output_type
+	97, // [97:97] is the sub-list for method input_type
+	97, // [97:97] is the sub-list for extension type_name
+	97, // [97:97] is the sub-list for extension extendee
+	0,  // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -7252,6 +7411,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_ExpireIdleState)(nil),
 		(*Command_SetSessionKey)(nil),
 		(*Command_SignOut)(nil),
+		(*Command_RecordTopicUse)(nil),
 	}
 	file_multiraft_meta_v1_meta_proto_msgTypes[20].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[21].OneofWrappers = []any{}
@@ -7268,7 +7428,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   76,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,7 +23,7 @@ var excuses = []struct {
 	}},
 	{"It has no size: one call handles one object, or a limited number of objects, packs or spans.", []string{
 		"rpc.VerifyRemoteObjects", "rpc.FindRemoteObject", "rpc.ClaimRemoteStorage", "rpc.FindCorruptPack",
-		"rpc.DropCorruptPack", "rpc.GetTrace",
+		"rpc.DropCorruptPack", "rpc.GetTrace", "rpc.RecordTopicUse",
 	}},
 	{"It has no size: it tests the link to one node.", []string{"rpc.Probe"}},
 	{"The benchmark tenants times logins.", []string{"SASLHandshake", "SASLAuthenticate"}},

@@ -54,6 +54,10 @@ var topicSuite = suite{
 			return listRPCOp(f.rpc().ListTopics, &multiraftv1.ListTopicsRequest{},
 				(*multiraftv1.ListTopicsResponse).GetTopics, f.size)
 		}},
+		{name: "rpc.DescribeTraffic", peer: onKafka("Metadata/all-topics"), plan: func(f *fixture) operation {
+			return listRPCOp(f.rpc().DescribeTraffic, &multiraftv1.DescribeTrafficRequest{},
+				(*multiraftv1.DescribeTrafficResponse).GetTopics, f.size)
+		}},
 		{name: "http.topics", peer: onKafka("Metadata/all-topics"), plan: func(f *fixture) operation {
 			return f.getOp(wantText{"small-", f.size}, "/v1/topics")
 		}},
