@@ -36,7 +36,8 @@ const metricsDocIntro = "# Metrics\n\n" +
 const labelsDocIntro = "\n## Label values\n\n" +
 	"The `group` label holds a Raft group ID, and the `peer` label holds a node ID.\n" +
 	"The labels `topic`, `partition`, `consumer_group` and `user` identify the object that is measured.\n" +
-	"The following table lists every label value that counters and histograms use.\n\n" +
+	"`request` is the name of a Kafka request in snake case, such as `offset_commit`.\n" +
+	"The following table lists every other label value that counters and histograms use.\n\n" +
 	"| Metric | Label | Values |\n|---|---|---|\n"
 
 // generateMetricsDoc generates docs/metrics.md.
@@ -54,7 +55,8 @@ func generateMetricsDoc(all []*metrics.Metric) []byte {
 
 	b.WriteString(labelsDocIntro)
 	for _, m := range all {
-		if len(m.Labels) != 1 || m.Kind == metrics.KindGauge {
+		if len(m.Labels) != 1 || m.Kind == metrics.KindGauge ||
+			slices.Contains([]string{"topic", "user", "request"}, m.Labels[0]) {
 			continue
 		}
 		var values []string

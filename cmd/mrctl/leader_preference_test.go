@@ -31,7 +31,7 @@ func TestLeaderPreferenceCommands(t *testing.T) {
 		testkit.AdvanceClock(t, 90*time.Second)
 		f.wantOutput("topic describe old", cli.ExitOK, `\(no node is in x, .*; 6 of 6 leaders are in c\)`)
 		f.wantOutput("topic describe new", cli.ExitOK, "6 of 6 leaders are in b")
-		f.wantOutput("topic describe exempt -o json", cli.ExitOK, `"leader":1.*"compacting":false}$`)
+		f.wantOutput("topic describe exempt -o json", cli.ExitOK, `"leader":1.*"compacting":false,"traffic"`)
 		f.awaitMetric(`leader_transfers_total{reason="preference"}`)
 		f.awaitMetric("topics_with_leader_preference")
 		f.wantOutput("cluster rebalance --spread-topics", cli.ExitOK, "Rebalancing: on")

@@ -34,7 +34,9 @@ func TestTopicUseLastsAsLongAsTopic(t *testing.T) {
 	w := newFixtureWithNodes(t, "a")
 	kept, deleted := w.createNamedTopic("kept"), w.createNamedTopic("deleted")
 	use := func(topicID uint64, isConsumer bool, millis int64) *metav1.TopicClient {
-		return &metav1.TopicClient{TopicId: topicID, User: "ada", ClientId: "app", IsConsumer: isConsumer, TimeMs: millis}
+		return &metav1.TopicClient{
+			TopicId: topicID, User: "ada", ClientId: "app", IsConsumer: isConsumer, TimeMs: millis,
+		}
 	}
 
 	w.entryClusterVersion = raftcore.FeatureTopicUse.Version() - 1

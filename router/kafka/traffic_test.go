@@ -145,8 +145,8 @@ func TestCountersEqualClientsThroughLeaderChange(t *testing.T) {
 			total.BytesOut, total.RecordsOut = total.BytesOut+want.BytesOut, total.RecordsOut+want.RecordsOut
 			if got := countsOf(metrics, "topic", topic); got != want || got.RecordsOut < rounds ||
 				metrics["topic_high_watermark"][topic] != want.RecordsIn || metrics["topic_bytes"][topic] == 0 {
-				t.Fatalf("topic %s has the counters %+v, the high watermark %d and %d bytes, want the client's %+v", topic,
-					got, metrics["topic_high_watermark"][topic], metrics["topic_bytes"][topic], want)
+				t.Fatalf("topic %s has the counters %+v, the high watermark %d and %d bytes, want the client's %+v",
+					topic, got, metrics["topic_high_watermark"][topic], metrics["topic_bytes"][topic], want)
 			}
 		}
 		if got := countsOf(metrics, "user", "ANONYMOUS"); got != total {
@@ -220,7 +220,8 @@ func TestEveryProtocolCountsAndLastUseSurvivesRestart(t *testing.T) {
 
 		resp, err = c.goClient.DescribeTraffic(c.ctx, &multiraftv1.DescribeTrafficRequest{})
 		must(t, err)
-		if all := resp.GetTopics(); len(all) != 2 || all[0].GetLastConsumedMs() == 0 || all[1].GetLastConsumedMs() != 0 {
+		all := resp.GetTopics()
+		if len(all) != 2 || all[0].GetLastConsumedMs() == 0 || all[1].GetLastConsumedMs() != 0 {
 			t.Errorf("DescribeTraffic() = %v, want a last use only for jobs", all)
 		}
 	})

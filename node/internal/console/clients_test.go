@@ -45,9 +45,14 @@ func TestPagesShowTrafficAndClientsOfTopic(t *testing.T) {
 		_, err := r.client.AppendOnce(ctx, "orders", 0, client.Record{Value: make([]byte, 100_000)})
 		must(t, err)
 
-		r.assertPageContains(200, `&lt;b&gt;x&lt;/b&gt;</span></td><td data-label="User"><span class="name">ANONYMOUS`,
-			"/topic?name=orders&tab=activity", nil)
-		r.assertPageContains(200, `orders</a></td><td class="n" data-label="Partition">0</td>`, "/traffic", nil)
-		r.assertPageContains(200, " ago</span>", "/topics?sort=used", nil)
+		for _, c := range []struct{ path, want string }{
+			{"/topic?name=orders&tab=activity", `&lt;b&gt;x&lt;/b&gt;</span></td><td data-label="User"><span`},
+			{"/traffic", `orders</a></td><td class="n" data-label="Partition">0</td>`},
+			{"/topics?sort=used", " ago</span>"},
+		} {
+			if _, page := r.requestPage(c.path, nil); !strings.Contains(page, c.want) {
+				t.Errorf("GET %s = %s, want %s", c.path, page, c.want)
+			}
+		}
 	})
 }

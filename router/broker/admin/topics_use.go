@@ -50,7 +50,8 @@ func (s *TopicAdmin) SaveTopicUse(ctx context.Context, isFinal bool) error {
 	}
 
 	return s.deps.Traffic.SaveUses(isFinal, func(clients []*multiraftv1.TopicClient) error {
-		_, err := s.RecordTopicUse(access.ContextWithoutCaller(ctx), &multiraftv1.RecordTopicUseRequest{Clients: clients})
+		req := &multiraftv1.RecordTopicUseRequest{Clients: clients}
+		_, err := s.RecordTopicUse(access.ContextWithoutCaller(ctx), req)
 		return err
 	})
 }

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// TopicsMax and UsersMax are how many topics and users have totals of their own.
+	// TopicsMax is how many topics have totals of their own.
 	TopicsMax = 4096
-	UsersMax  = 1024
+	// UsersMax is how many users have totals of their own.
+	UsersMax = 1024
 	// Other is the name under which the traffic of all further topics or users is summed. No topic can
 	// have this name.
 	Other = "(other)"

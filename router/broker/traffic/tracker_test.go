@@ -70,8 +70,8 @@ func TestTotalsBeyondLimitsAreSummed(t *testing.T) {
 		f.Traffic.Count(ofDeletedTopic, traffic.ClientOf(f.As("late")), oneBatch)
 
 		byTopic, byUser := f.Traffic.Totals()
-		if len(byUser) != traffic.UsersMax+1 || byUser[traffic.Other].RecordsIn != 22 || byTopic[traffic.Other] != oneBatch ||
-			sumRecords(byUser) != 2*users+2 || sumRecords(byTopic) != 2*users+2 {
+		if len(byUser) != traffic.UsersMax+1 || byUser[traffic.Other].RecordsIn != 22 ||
+			byTopic[traffic.Other] != oneBatch || sumRecords(byUser) != 2*users+2 || sumRecords(byTopic) != 2*users+2 {
 			t.Errorf("Totals() = %v and %d users, with %v for the others, want %d users and complete sums",
 				byTopic, len(byUser), byUser[traffic.Other], traffic.UsersMax+1)
 		}

@@ -4,7 +4,6 @@ import (
 	"math"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/units"
 )
 

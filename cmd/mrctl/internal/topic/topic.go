@@ -84,7 +84,8 @@ stands for a value that no node has reported.`,
 				lines := make([]Summary, 0, len(topics))
 				for _, t := range topics {
 					lines = append(lines, Summary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(),
-						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes(), traffic[t.GetTopicId()]})
+						t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes(),
+						traffic[t.GetTopicId()]})
 				}
 
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
