@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -70,8 +71,8 @@ func (f *activeFetch) readLargeEntry(
 	f.conn.large.batch = b
 
 	// Only b owns the memory.
-	records := broker.Records{Chunk: b.records.Chunk}
-	records.Batches = [][]byte{batch}
+	records := b.records
+	records.Memory, records.Batches = outgoing.Memory{}, [][]byte{batch}
 	return records, nil
 }
 
