@@ -216,6 +216,9 @@ const (
 	FeatureFollowingDefaults = Feature(Version12)
 	// FeatureAddedPartitionStart records which partitions were added after a consumer group began to read.
 	FeatureAddedPartitionStart = Feature(Version12)
+	// FeatureRunningReset resets the offsets of a consumer group that has members. An earlier build would
+	// reject the command.
+	FeatureRunningReset = Feature(Version12)
 	// FeatureOffsetLifetime stores a commit's own retention, and the uptime of each coordinator.
 	FeatureOffsetLifetime = Feature(Version12)
 	// FeatureQueueDefaults stores the safe defaults in a new queue. An earlier build would refuse to repeat

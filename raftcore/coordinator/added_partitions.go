@@ -140,7 +140,7 @@ func (g *storedGroup) readsTopic(topics Topics, id uint64) bool {
 // findTopicStarts returns the TopicStarts that a command must carry, or nil.
 func (c *Coordinator) findTopicStarts(command *coordinatorv1.Command) *coordinatorv1.TopicStarts {
 	topics := c.currentTopics()
-	commit := cmp.Or(command.GetCommit(), command.GetTransactionalCommit().GetCommit())
+	commit := offsetsIn(command)
 	generation := cmp.Or(command.GetGeneration(), command.GetConsumers().GetGeneration())
 	group := cmp.Or(commit.GetGroup(), generation.GetGroup(), command.GetForget().GetGroup())
 	g := c.stateMachine.groups[group]

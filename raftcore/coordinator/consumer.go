@@ -22,6 +22,7 @@ type serverAssignedMember struct {
 	// assigned and revoked partitions.
 	assignmentEpochByPartition    assignmentEpochs
 	targetAssignment              partitionSet // the assignment that the member is converging to
+	addedAtMillis                 int64        // when the member joined, or this leader loaded it
 	sessionDeadlineMillis         int64
 	revocationDeadlineMillis      int64 // deadline for releasing the revoked partitions; 0 if there is none
 	sessionTimer, revocationTimer *timer
@@ -72,6 +73,7 @@ func (g *serverAssignedGroup) addMember(m *serverAssignedMember) {
 		g.partitionOwners[p] = m
 	}
 
+	m.addedAtMillis = g.coordinator.nowMillis
 	m.metadataBytes = proto.Size(m.Consumer)
 	g.memberMetadataBytes += m.metadataBytes
 	g.coordinator.memberCount++

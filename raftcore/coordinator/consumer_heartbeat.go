@@ -58,6 +58,12 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 		return nil, ErrFencedEpoch
 	}
 
+	// A member that seeks to its own offsets never fetches any. After its rebalance timeout, it can no
+	// longer be processing records from before the reset.
+	if g.coordinator.nowMillis-m.addedAtMillis > m.GetRebalanceMs() {
+		g.clearStalePositions(m)
+	}
+
 	g.renewSession(m)
 	return m, g.updateFromHeartbeat(m, r)
 }
@@ -99,9 +105,10 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 	}
 
 	next := newServerAssignedMember(&coordinatorv1.Consumer{
-		Id:          r.MemberID,
-		Instance:    r.InstanceID,
-		RebalanceMs: rebalanceTimeoutMillisDefault,
+		Id:                r.MemberID,
+		Instance:          r.InstanceID,
+		RebalanceMs:       rebalanceTimeoutMillisDefault,
+		HasStalePositions: slices.Contains(g.coordinator.stateMachine.fenceOf(g.id).GetMemberIds(), r.MemberID),
 	})
 
 	if err := g.updateFromHeartbeat(next, r); err != nil {

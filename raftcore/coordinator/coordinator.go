@@ -35,6 +35,8 @@ type Coordinator struct {
 	// applied. growthInFlight is what they will add.
 	commitsInFlight map[string]int
 	growthInFlight  offsetGrowth
+	// resetsInFlight holds the consumer groups whose reset is proposed and not yet applied.
+	resetsInFlight map[string]bool
 
 	offsetMemory, memberMemory memoryLimit
 	// expectedOffsets holds, for each new consumer group that has members, the number of partitions to which
@@ -72,6 +74,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 		classicGroups:        map[string]*classicGroup{},
 		serverAssignedGroups: map[string]*serverAssignedGroup{},
 		commitsInFlight:      map[string]int{},
+		resetsInFlight:       map[string]bool{},
 		expectedOffsets:      map[string]int{},
 	}
 
@@ -87,7 +90,13 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 }
 
 // Serve handles a request. The reply may be sent after Serve returns.
-func (c *Coordinator) Serve(r Request) { r.serveOnCoordinator(c) }
+func (c *Coordinator) Serve(r Request) {
+	if c.resetsInFlight[groupChangedBy(r)] {
+		r.Refuse(ErrWriteNotConfirmed)
+		return
+	}
+	r.serveOnCoordinator(c)
+}
 
 // AdvanceClock advances the coordinator's clock, runs the timers that are due, and reassigns
 // partitions if the topics have changed.
@@ -104,7 +113,7 @@ func (c *Coordinator) AdvanceClock(millis int64) {
 // HasActiveGroups reports whether any consumer group is active, in which case AdvanceClock must be
 // called to expire sessions.
 func (c *Coordinator) HasActiveGroups() bool {
-	return len(c.classicGroups)+len(c.serverAssignedGroups) > 0
+	return len(c.classicGroups)+len(c.serverAssignedGroups)+len(c.resetsInFlight) > 0
 }
 
 // IsRebalancing reports whether any consumer group that uses the classic protocol is rebalancing.

@@ -9,7 +9,11 @@ import (
 )
 
 func (r *DescribeGroupRequest) serveOnCoordinator(c *Coordinator) {
-	r.Reply(c.describeGroup(r.Group), nil)
+	d := c.describeGroup(r.Group)
+	if r.NowMillis != 0 {
+		d.ResetRefusal = c.checkResetIsSafe(r.Group, r.NowMillis)
+	}
+	r.Reply(d, nil)
 }
 
 func (c *Coordinator) describeGroup(id string) GroupDescription {

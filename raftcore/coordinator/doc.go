@@ -39,6 +39,10 @@
 // Offsets that are committed in a transaction stay pending until it ends. The StateMachine also
 // holds the transactional IDs that its Raft group coordinates (see package transaction).
 //
+// A reset replaces offsets and removes all members with one command, so that running consumers
+// continue from the new offsets (see reset.go). It leaves a fence against their old positions (see
+// reset_fence.go).
+//
 // The leader can track which offsets and groups change, for the topic __consumer_offsets (see
 // changes.go).
 //

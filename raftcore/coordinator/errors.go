@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
 )
@@ -76,6 +77,25 @@ var (
 	// applied. The request can be retried.
 	ErrWriteNotConfirmed = errors.New("the coordinator could not store the change; retry the request")
 )
+
+// ErrUnsafeReset is wrapped by each error that refuses a ResetRequest because of the group's consumers.
+var ErrUnsafeReset error = Rejection("a reset is not safe while the consumers run")
+
+// These errors wrap ErrUnsafeReset.
+var (
+	errResetOfOtherProtocol = unsafeReset("the members are not consumers, but use the group for another purpose, " +
+		"as Kafka Connect workers do")
+	errResetOfStreams = unsafeReset("the local state of Kafka Streams would not match the new offsets; " +
+		"stop the application, and use kafka-streams-application-reset.sh")
+	errResetInTransaction = unsafeReset("an open transaction has committed offsets; " +
+		"try again when it has ended, or stop the consumers")
+	errResetOfUnfencedProducer = unsafeReset("the application commits offsets in transactions that name no member, " +
+		"so a late transaction could undo the reset; stop the consumers")
+	errResetOfNonMembers = unsafeReset("a client that is not a member has committed offsets in the last 10 s. " +
+		"A consumer that assigns its own partitions would overwrite the reset; stop it")
+)
+
+func unsafeReset(cause string) error { return fmt.Errorf("%w: %s", ErrUnsafeReset, cause) }
 
 // ErrCorrupt is returned by Open if the stored state is inconsistent.
 var ErrCorrupt = errors.New("coordinator: stored state is corrupt")

@@ -47,6 +47,8 @@ func (c *Coordinator) validateJoin(r *JoinRequest) error {
 		(c.memberCount >= c.limits.Members ||
 			c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
 		return ErrLimitReached
+	case c.keepsPartitionsAcrossReset(r):
+		return ErrOldGeneration
 	}
 	return nil
 }

@@ -29,8 +29,9 @@ const (
 	pendingOffsetKeySpace           = 70 // key: group ID length, group ID, topic ID, partition
 
 	// These key spaces require cluster version 12.
-	topicStartsKeySpace = 71 // key: consumer group ID
-	uptimeKeySpace      = 72 // no key
+	topicStartsKeySpace  = 71 // key: consumer group ID
+	uptimeKeySpace       = 72 // no key
+	resetHistoryKeySpace = 73 // key: consumer group ID
 
 	formatVersion = 1
 
@@ -70,6 +71,7 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 		m.loadKeySpace(v, memberKeySpace, m.loadServerAssignedMember),
 		m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset),
 		m.loadKeySpace(v, pendingOffsetKeySpace, m.loadPendingOffsets),
+		m.loadKeySpace(v, resetHistoryKeySpace, m.loadResetHistory),
 		m.loadKeySpace(v, topicStartsKeySpace, m.loadTopicStarts), m.loadKeySpace(v, uptimeKeySpace, m.loadUptime))
 }
 

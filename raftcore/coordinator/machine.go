@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"slices"
 	"unicode/utf8"
 
@@ -36,6 +37,7 @@ type storedGroup struct {
 	offsets    map[Partition]*coordinatorv1.Committed
 	// topicStarts holds the partition counts of coordinatorv1.TopicStarts.
 	topicStarts map[uint64]uint32
+	resets      *coordinatorv1.ResetHistory // nil before the first reset
 	// memoryBytes estimates the memory of the group and its offsets, without its members.
 	memoryBytes int64
 }
@@ -79,11 +81,23 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 
+	if e.Version.Has(raftcore.FeatureRunningReset) {
+		commit := offsetsIn(&c)
+		for _, o := range commit.GetOffsets() {
+			o.Sender = commit.GetSender()
+		}
+	}
+
 	o := m.executeCommand(&c, term, e, b)
 	if o.Verdict == raftcore.Accepted && c.TopicStarts != nil && e.Version.Has(raftcore.FeatureAddedPartitionStart) {
 		m.applyTopicStarts(c.GetTopicStarts(), b)
 	}
 	return o
+}
+
+// offsetsIn returns the offsets that a client commits with c, or nil.
+func offsetsIn(c *coordinatorv1.Command) *coordinatorv1.Commit {
+	return cmp.Or(c.GetCommit(), c.GetTransactionalCommit().GetCommit(), c.GetResetOffsets().GetCommit())
 }
 
 func (m *StateMachine) executeCommand(
@@ -103,6 +117,8 @@ func (m *StateMachine) executeCommand(
 		accepted = e.Version.Has(raftcore.FeatureMirror) && m.applyCopiedCommit(op.CopiedCommit, e.Time, b)
 	case *coordinatorv1.Command_Uptime:
 		accepted = e.Version.Has(raftcore.FeatureOffsetLifetime) && m.applyUptime(op.Uptime, b)
+	case *coordinatorv1.Command_ResetOffsets:
+		accepted = e.Version.Has(raftcore.FeatureRunningReset) && m.applyReset(op.ResetOffsets, term, e.Time, b)
 	default:
 		if e.Version.Has(raftcore.FeatureTransactions) {
 			return m.applyTransactionCommand(c, term, e.Time, b)
@@ -162,6 +178,9 @@ func (m *StateMachine) removeGroup(id string, b *store.Batch) {
 	if len(g.topicStarts) > 0 {
 		b.Delete(m.topicStartsKey(id))
 	}
+	if g.resets != nil {
+		b.Delete(m.resetHistoryKey(id))
+	}
 
 	m.trackChange(id, Partition{})
 	for p := range g.offsets { // builds a set, so order does not matter
@@ -195,6 +214,7 @@ func (m *StateMachine) applyClassicGeneration(
 	m.getOrCreateGroup(id).generation = next
 	m.trackChange(id, Partition{})
 	putProtoMessage(b, m.groupKey(id), next)
+	m.endFenceIfRejoined(id, b)
 	return true
 }
 
@@ -237,6 +257,7 @@ func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint6
 	g.generation = next
 	m.trackChange(id, Partition{})
 	putProtoMessage(b, m.groupKey(id), next)
+	m.endFenceIfRejoined(id, b)
 	return true
 }
 

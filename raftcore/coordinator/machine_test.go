@@ -82,9 +82,13 @@ func FuzzApply(f *testing.F) {
 
 	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}),
 		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
+	reset := &coordinatorv1.Reset{Id: "r", Commit: &coordinatorv1.Commit{Group: "g"}}
+	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}),
+		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_ResetOffsets{ResetOffsets: reset}}))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		steady := newFixture(t)
 		restarting := newFixture(t)
+		steady.clusterVersion, restarting.clusterVersion = raftcore.Version12, raftcore.Version12
 		for _, command := range [][]byte{first, second, first} {
 			steady.applyCommands(command)
 			restarting.applyCommands(command)
@@ -115,6 +119,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add([]byte{groupKeySpace, 'g'}, []byte{formatVersion, 10, 1, 'g'})
 	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{formatVersion, 8, 1, 16, 2})
 	f.Add(pendingOffsetKey(nil, groupPartition{group: "g"}), []byte{formatVersion, 10, 1, 'g', 18, 2, 18, 0})
+	f.Add([]byte{resetHistoryKeySpace, 'g'}, []byte{formatVersion, 10, 1, 'g', 18, 1, 'r'})
 	f.Add([]byte{transactionKeySpace, 'i'}, []byte{formatVersion, 10, 1, 'i', 18, 0})
 	f.Add([]byte{offsetCommitTransactionKeySpace, 1}, []byte{formatVersion})
 	f.Fuzz(func(t *testing.T, key, value []byte) {

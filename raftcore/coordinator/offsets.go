@@ -16,7 +16,7 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 		return
 	}
 
-	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
+	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets, Sender: r.sender()}
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
 		command.Command = &coordinatorv1.Command_TransactionalCommit{
@@ -31,6 +31,10 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordinatorv1.Committed, error) {
 	if !isValidGroupID(r.Group) {
 		return nil, ErrInvalidGroupID
+	}
+
+	if c.isFencedCommit(r) {
+		return nil, ErrUnknownMember
 	}
 
 	// Check that the sender is a current member. Skip the check for a transactional commit without
@@ -72,6 +76,16 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 
 func (r *OffsetCommitRequest) isFromNonMember() bool {
 	return r.Generation < 0 && r.MemberID == "" && r.InstanceID == ""
+}
+
+func (r *OffsetCommitRequest) sender() coordinatorv1.CommitSender {
+	switch {
+	case r.Generation < 0 && r.Producer != nil:
+		return coordinatorv1.CommitSender_COMMIT_SENDER_NON_MEMBER_PRODUCER
+	case r.Generation < 0 && r.KafkaClientID != nil:
+		return coordinatorv1.CommitSender_COMMIT_SENDER_NON_MEMBER
+	}
+	return coordinatorv1.CommitSender_COMMIT_SENDER_UNSPECIFIED
 }
 
 // validateOffsetCommitSender checks that the sender may commit offsets for the consumer group. A
@@ -129,7 +143,7 @@ func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest)
 	invalid := func(o *coordinatorv1.Committed) bool {
 		return g.validatePartitionCommit(m, r.Generation, partitionOf(o)) != nil
 	}
-	if r.Generation <= 0 || r.Generation > m.epoch ||
+	if r.Generation <= 0 || r.Generation > m.epoch || m.GetHasStalePositions() ||
 		r.Generation < m.epoch && slices.ContainsFunc(r.Offsets, invalid) {
 		return m.staleCommitError()
 	}
@@ -183,6 +197,14 @@ func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 		}
 	}
 
+	if g := c.serverAssignedGroups[r.Group]; g != nil && r.findStaleSender(g) != nil {
+		g.enqueue(r)
+		return
+	}
+	r.replyWithOffsets(c)
+}
+
+func (r *OffsetFetchRequest) replyWithOffsets(c *Coordinator) {
 	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.MemberAwaitingStableOffsets] != nil {
 		g.members[r.MemberAwaitingStableOffsets].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(
 			r.Group, r.Partitions)

@@ -147,6 +147,8 @@ type OffsetCommitRequest struct {
 	Generation           int32
 	MemberID, InstanceID string
 	Offsets              []*coordinatorv1.Committed
+	// KafkaClientID is the sender's client ID if this is Kafka's OffsetCommit request, and otherwise nil.
+	KafkaClientID *string
 	// Producer, if set, makes the offsets part of that producer's transaction. The command that
 	// begins the transaction must already have been applied at this coordinator (see
 	// actors.TransactionalOffsetCommit).
@@ -167,6 +169,8 @@ type OffsetFetchRequest struct {
 	MemberID    string
 	MemberEpoch int32
 	Partitions  []Partition
+	// KafkaClientID is the sender's client ID, or nil if the sender does not use the Kafka protocol.
+	KafkaClientID *string
 	// RequireStable leaves out of the reply each offset that an open transaction may still change.
 	// OnUnstableOffset is called for each such partition, before Reply. If there is such a
 	// partition and OnUnstableOffset is nil, the request fails with ErrUnstableOffsets.
@@ -184,7 +188,9 @@ type OffsetFetchRequest struct {
 // DescribeGroupRequest asks for the state and members of a consumer group.
 type DescribeGroupRequest struct {
 	Group string
-	Reply func(GroupDescription, error)
+	// NowMillis, if set, requests GroupDescription.ResetRefusal for that time.
+	NowMillis int64
+	Reply     func(GroupDescription, error)
 }
 
 // GroupDescription is the state of a consumer group. Members are listed in join order.
@@ -202,6 +208,8 @@ type GroupDescription struct {
 	UsesServerSideAssignment bool
 	GroupEpoch               int32
 	ServerAssignedMembers    []*coordinatorv1.Consumer
+	// ResetRefusal is the reason why a ResetRequest would be unsafe, or nil.
+	ResetRefusal error
 }
 
 // ListGroupsRequest asks for the descriptions of all consumer groups, sorted by ID.

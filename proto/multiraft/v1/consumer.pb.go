@@ -899,6 +899,8 @@ type DescribeConsumerGroupResponse struct {
 	// All partitions that have a committed offset or an assigned member, sorted by topic and
 	// partition.
 	Positions []*ConsumerPosition `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty"`
+	// Why a reset (see CommitOffsetsRequest.reset_id) would be refused now, or empty.
+	ResetRefusal string `protobuf:"bytes,6,opt,name=reset_refusal,json=resetRefusal,proto3" json:"reset_refusal,omitempty"`
 	// Human-readable explanations of the lag, with suggested fixes. There is one note per cause,
 	// topic and member.
 	Notes         []*HealthReason `protobuf:"bytes,20,rep,name=notes,proto3" json:"notes,omitempty"`
@@ -969,6 +971,13 @@ func (x *DescribeConsumerGroupResponse) GetPositions() []*ConsumerPosition {
 		return x.Positions
 	}
 	return nil
+}
+
+func (x *DescribeConsumerGroupResponse) GetResetRefusal() string {
+	if x != nil {
+		return x.ResetRefusal
+	}
+	return ""
 }
 
 func (x *DescribeConsumerGroupResponse) GetNotes() []*HealthReason {
@@ -1058,10 +1067,19 @@ type CommitOffsetsRequest struct {
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Offsets to commit atomically. At least one is required.
 	Offsets []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
-	// ID of the committing member. May be empty only if the consumer group has no members.
+	// ID of the committing member. May be empty only in a reset, or if the consumer group has no
+	// members.
 	MemberId string `protobuf:"bytes,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Member epoch from the last heartbeat response.
-	MemberEpoch   int32 `protobuf:"varint,4,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
+	MemberEpoch int32 `protobuf:"varint,4,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
+	// Makes the commit a reset, which also works while the consumer group has members. The
+	// coordinator stores the offsets and removes all members in one step. The members then rejoin and
+	// continue from the new offsets. If that is not safe, the call changes nothing and fails with
+	// FAILED_PRECONDITION (CONSUMER_GROUP_IN_USE).
+	//
+	// Choose a random ID of at most 64 bytes for each reset. A request that repeats the ID of one of
+	// the consumer group's last 8 resets succeeds without effect. A transaction cannot contain a reset.
+	ResetId       string `protobuf:"bytes,5,opt,name=reset_id,json=resetId,proto3" json:"reset_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1122,6 +1140,13 @@ func (x *CommitOffsetsRequest) GetMemberEpoch() int32 {
 		return x.MemberEpoch
 	}
 	return 0
+}
+
+func (x *CommitOffsetsRequest) GetResetId() string {
+	if x != nil {
+		return x.ResetId
+	}
+	return ""
 }
 
 // CommitOffsetsResponse confirms that the offsets are stored.
@@ -1911,24 +1936,26 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x0f_high_watermarkB\f\n" +
 	"\n" +
 	"_total_lagB\x0f\n" +
-	"\r_total_lag_ms\"\xbc\x02\n" +
+	"\r_total_lag_ms\"\xe1\x02\n" +
 	"\x1dDescribeConsumerGroupResponse\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05state\x18\x02 \x01(\x0e2 .multiraft.v1.ConsumerGroupStateR\x05state\x12 \n" +
 	"\vcoordinator\x18\x03 \x01(\x04R\vcoordinator\x12;\n" +
 	"\amembers\x18\x04 \x03(\v2!.multiraft.v1.ConsumerGroupMemberR\amembers\x12<\n" +
-	"\tpositions\x18\x05 \x03(\v2\x1e.multiraft.v1.ConsumerPositionR\tpositions\x120\n" +
+	"\tpositions\x18\x05 \x03(\v2\x1e.multiraft.v1.ConsumerPositionR\tpositions\x12#\n" +
+	"\rreset_refusal\x18\x06 \x01(\tR\fresetRefusal\x120\n" +
 	"\x05notes\x18\x14 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\"}\n" +
 	"\x0eOffsetToCommit\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x01(\tR\bmetadata\"\xa4\x01\n" +
+	"\bmetadata\x18\x04 \x01(\tR\bmetadata\"\xbf\x01\n" +
 	"\x14CommitOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1c.multiraft.v1.OffsetToCommitR\aoffsets\x12\x1b\n" +
 	"\tmember_id\x18\x03 \x01(\tR\bmemberId\x12!\n" +
-	"\fmember_epoch\x18\x04 \x01(\x05R\vmemberEpoch\"\x17\n" +
+	"\fmember_epoch\x18\x04 \x01(\x05R\vmemberEpoch\x12\x19\n" +
+	"\breset_id\x18\x05 \x01(\tR\aresetId\"\x17\n" +
 	"\x15CommitOffsetsResponse\"2\n" +
 	"\x1aDeleteConsumerGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x1d\n" +

@@ -47,8 +47,8 @@ type ConsumerServiceClient interface {
 	// fsynced them. The call creates the consumer group if it does not exist.
 	//
 	// A commit without a member ID fails with FAILED_PRECONDITION (CONSUMER_GROUP_IN_USE) while the
-	// consumer group has members. A commit by a member fails with FAILED_PRECONDITION
-	// (CONSUMER_REPLACED) if the member epoch does not match the coordinator's.
+	// consumer group has members, unless it has a reset_id. A commit by a member fails with
+	// FAILED_PRECONDITION (CONSUMER_REPLACED) if the member epoch does not match the coordinator's.
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
 	// ConsumerHeartbeat joins, stays in or leaves a consumer group, and returns the member's
 	// assignment. A heartbeat is safe to retry on any connection, because the member ID identifies
@@ -154,8 +154,8 @@ type ConsumerServiceServer interface {
 	// fsynced them. The call creates the consumer group if it does not exist.
 	//
 	// A commit without a member ID fails with FAILED_PRECONDITION (CONSUMER_GROUP_IN_USE) while the
-	// consumer group has members. A commit by a member fails with FAILED_PRECONDITION
-	// (CONSUMER_REPLACED) if the member epoch does not match the coordinator's.
+	// consumer group has members, unless it has a reset_id. A commit by a member fails with
+	// FAILED_PRECONDITION (CONSUMER_REPLACED) if the member epoch does not match the coordinator's.
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)
 	// ConsumerHeartbeat joins, stays in or leaves a consumer group, and returns the member's
 	// assignment. A heartbeat is safe to retry on any connection, because the member ID identifies

@@ -24,6 +24,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// CommitSender tells apart the commits that the removal of members cannot stop.
+type CommitSender int32
+
+const (
+	// A member, a reset, or a non-member that uses the gRPC API outside a transaction.
+	CommitSender_COMMIT_SENDER_UNSPECIFIED CommitSender = 0
+	// A Kafka client that is not a member: a tool, or a consumer that assigns its own partitions.
+	CommitSender_COMMIT_SENDER_NON_MEMBER CommitSender = 1
+	// A transactional producer that did not name a member.
+	CommitSender_COMMIT_SENDER_NON_MEMBER_PRODUCER CommitSender = 2
+)
+
+// Enum value maps for CommitSender.
+var (
+	CommitSender_name = map[int32]string{
+		0: "COMMIT_SENDER_UNSPECIFIED",
+		1: "COMMIT_SENDER_NON_MEMBER",
+		2: "COMMIT_SENDER_NON_MEMBER_PRODUCER",
+	}
+	CommitSender_value = map[string]int32{
+		"COMMIT_SENDER_UNSPECIFIED":         0,
+		"COMMIT_SENDER_NON_MEMBER":          1,
+		"COMMIT_SENDER_NON_MEMBER_PRODUCER": 2,
+	}
+)
+
+func (x CommitSender) Enum() *CommitSender {
+	p := new(CommitSender)
+	*p = x
+	return p
+}
+
+func (x CommitSender) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CommitSender) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_coordinator_v1_coordinator_proto_enumTypes[0].Descriptor()
+}
+
+func (CommitSender) Type() protoreflect.EnumType {
+	return &file_multiraft_coordinator_v1_coordinator_proto_enumTypes[0]
+}
+
+func (x CommitSender) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CommitSender.Descriptor instead.
+func (CommitSender) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{0}
+}
+
 // Command is the payload of one item in an entry of a coordinator's Raft log.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -41,6 +94,7 @@ type Command struct {
 	//	*Command_TransactionalCommit
 	//	*Command_CopiedCommit
 	//	*Command_Uptime
+	//	*Command_ResetOffsets
 	Command isCommand_Command `protobuf_oneof:"command"`
 	// Changes the consumer group's stored TopicStarts if the command is accepted. A count of 0 deletes
 	// its entry. Since version 12.
@@ -176,6 +230,15 @@ func (x *Command) GetUptime() *Uptime {
 	return nil
 }
 
+func (x *Command) GetResetOffsets() *Reset {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ResetOffsets); ok {
+			return x.ResetOffsets
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetTopicStarts() *TopicStarts {
 	if x != nil {
 		return x.TopicStarts
@@ -237,6 +300,11 @@ type Command_Uptime struct {
 	Uptime *Uptime `protobuf:"bytes,10,opt,name=uptime,proto3,oneof"`
 }
 
+type Command_ResetOffsets struct {
+	// Stores offsets and removes all members. Requires cluster version 12.
+	ResetOffsets *Reset `protobuf:"bytes,11,opt,name=reset_offsets,json=resetOffsets,proto3,oneof"`
+}
+
 func (*Command_Commit) isCommand_Command() {}
 
 func (*Command_Generation) isCommand_Command() {}
@@ -257,6 +325,219 @@ func (*Command_CopiedCommit) isCommand_Command() {}
 
 func (*Command_Uptime) isCommand_Command() {}
 
+func (*Command_ResetOffsets) isCommand_Command() {}
+
+// Reset stores a consumer group's offsets and removes all its members.
+type Reset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The consumer group and its new offsets.
+	Commit *Commit `protobuf:"bytes,1,opt,name=commit,proto3" json:"commit,omitempty"`
+	// Identifies the reset. A repeated command has no effect.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The last generation number or group epoch that the leader has used.
+	Generation int32 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The members that the leader knows. Some may not be stored yet.
+	Fence         *Fence `protobuf:"bytes,4,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reset) Reset() {
+	*x = Reset{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reset) ProtoMessage() {}
+
+func (x *Reset) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reset.ProtoReflect.Descriptor instead.
+func (*Reset) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Reset) GetCommit() *Commit {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+func (x *Reset) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Reset) GetGeneration() int32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Reset) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// Fence describes the members that a reset has removed.
+type Fence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of members that the group must reach again. 0 once it has.
+	AwaitedMembers uint32 `protobuf:"varint,1,opt,name=awaited_members,json=awaitedMembers,proto3" json:"awaited_members,omitempty"`
+	// Client IDs of the members. Empty once awaited_members is 0.
+	ClientIds []string `protobuf:"bytes,2,rep,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
+	// IDs of the members that use KIP-848, which may rejoin with the same ID.
+	MemberIds     []string `protobuf:"bytes,3,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fence) Reset() {
+	*x = Fence{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fence) ProtoMessage() {}
+
+func (x *Fence) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fence.ProtoReflect.Descriptor instead.
+func (*Fence) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Fence) GetAwaitedMembers() uint32 {
+	if x != nil {
+		return x.AwaitedMembers
+	}
+	return 0
+}
+
+func (x *Fence) GetClientIds() []string {
+	if x != nil {
+		return x.ClientIds
+	}
+	return nil
+}
+
+func (x *Fence) GetMemberIds() []string {
+	if x != nil {
+		return x.MemberIds
+	}
+	return nil
+}
+
+// ResetHistory is what a consumer group keeps of its resets. Stored in the state machine since
+// version 12.
+type ResetHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group ID.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// IDs of the latest resets, oldest first.
+	Ids []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
+	// The removed members.
+	Fence *Fence `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	// Log append time of the last reset that removed members, in Unix milliseconds.
+	FenceTimeMs   int64 `protobuf:"varint,4,opt,name=fence_time_ms,json=fenceTimeMs,proto3" json:"fence_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetHistory) Reset() {
+	*x = ResetHistory{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetHistory) ProtoMessage() {}
+
+func (x *ResetHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetHistory.ProtoReflect.Descriptor instead.
+func (*ResetHistory) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ResetHistory) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ResetHistory) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *ResetHistory) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *ResetHistory) GetFenceTimeMs() int64 {
+	if x != nil {
+		return x.FenceTimeMs
+	}
+	return 0
+}
+
 // TopicStarts records how many partitions topics had when a consumer group began to read them. It
 // lists only the topics that had gained partitions by then. Stored in the state machine since
 // version 12.
@@ -272,7 +553,7 @@ type TopicStarts struct {
 
 func (x *TopicStarts) Reset() {
 	*x = TopicStarts{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +565,7 @@ func (x *TopicStarts) String() string {
 func (*TopicStarts) ProtoMessage() {}
 
 func (x *TopicStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +578,7 @@ func (x *TopicStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicStarts.ProtoReflect.Descriptor instead.
 func (*TopicStarts) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TopicStarts) GetGroup() string {
@@ -326,7 +607,7 @@ type Uptime struct {
 
 func (x *Uptime) Reset() {
 	*x = Uptime{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +619,7 @@ func (x *Uptime) String() string {
 func (*Uptime) ProtoMessage() {}
 
 func (x *Uptime) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +632,7 @@ func (x *Uptime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uptime.ProtoReflect.Descriptor instead.
 func (*Uptime) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Uptime) GetPeriods() []*Uptime_Period {
@@ -375,7 +656,7 @@ type CopiedCommit struct {
 
 func (x *CopiedCommit) Reset() {
 	*x = CopiedCommit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +668,7 @@ func (x *CopiedCommit) String() string {
 func (*CopiedCommit) ProtoMessage() {}
 
 func (x *CopiedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +681,7 @@ func (x *CopiedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopiedCommit.ProtoReflect.Descriptor instead.
 func (*CopiedCommit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CopiedCommit) GetGroup() string {
@@ -430,7 +711,7 @@ type TransactionalCommit struct {
 
 func (x *TransactionalCommit) Reset() {
 	*x = TransactionalCommit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +723,7 @@ func (x *TransactionalCommit) String() string {
 func (*TransactionalCommit) ProtoMessage() {}
 
 func (x *TransactionalCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +736,7 @@ func (x *TransactionalCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionalCommit.ProtoReflect.Descriptor instead.
 func (*TransactionalCommit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransactionalCommit) GetProducer() *ProducerIdentity {
@@ -486,7 +767,7 @@ type PendingOffsets struct {
 
 func (x *PendingOffsets) Reset() {
 	*x = PendingOffsets{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +779,7 @@ func (x *PendingOffsets) String() string {
 func (*PendingOffsets) ProtoMessage() {}
 
 func (x *PendingOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +792,7 @@ func (x *PendingOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingOffsets.ProtoReflect.Descriptor instead.
 func (*PendingOffsets) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PendingOffsets) GetGroup() string {
@@ -534,14 +815,16 @@ type Commit struct {
 	// Consumer group ID.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// One offset per partition.
-	Offsets       []*Committed `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	Offsets []*Committed `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	// The kind of client that sent the commit. Ignored below version 12.
+	Sender        CommitSender `protobuf:"varint,3,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +836,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +849,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Commit) GetGroup() string {
@@ -581,6 +864,13 @@ func (x *Commit) GetOffsets() []*Committed {
 		return x.Offsets
 	}
 	return nil
+}
+
+func (x *Commit) GetSender() CommitSender {
+	if x != nil {
+		return x.Sender
+	}
+	return CommitSender_COMMIT_SENDER_UNSPECIFIED
 }
 
 // Committed is a consumer group's committed offset in one partition. Stored in the state machine.
@@ -601,14 +891,16 @@ type Committed struct {
 	// True if a CopiedCommit stored the offset. Set by the state machine.
 	Copied bool `protobuf:"varint,7,opt,name=copied,proto3" json:"copied,omitempty"`
 	// Retention that the client requested for this offset, in milliseconds, or 0. Since version 12.
-	RetentionMs   int64 `protobuf:"varint,8,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	RetentionMs int64 `protobuf:"varint,8,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	// Commit.sender. Set by the state machine since version 12.
+	Sender        CommitSender `protobuf:"varint,9,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +912,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +925,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Committed) GetTopicId() uint64 {
@@ -692,6 +984,13 @@ func (x *Committed) GetRetentionMs() int64 {
 	return 0
 }
 
+func (x *Committed) GetSender() CommitSender {
+	if x != nil {
+		return x.Sender
+	}
+	return CommitSender_COMMIT_SENDER_UNSPECIFIED
+}
+
 // Generation is a consumer group's membership between two rebalances. Stored in the state machine.
 type Generation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +1024,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +1036,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +1049,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Generation) GetGroup() string {
@@ -858,7 +1157,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +1169,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +1182,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Member) GetId() string {
@@ -962,7 +1261,7 @@ type Protocol struct {
 
 func (x *Protocol) Reset() {
 	*x = Protocol{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1273,7 @@ func (x *Protocol) String() string {
 func (*Protocol) ProtoMessage() {}
 
 func (x *Protocol) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1286,7 @@ func (x *Protocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocol.ProtoReflect.Descriptor instead.
 func (*Protocol) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Protocol) GetName() string {
@@ -1019,7 +1318,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1330,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1343,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Forget) GetGroup() string {
@@ -1086,7 +1385,7 @@ type Consumers struct {
 
 func (x *Consumers) Reset() {
 	*x = Consumers{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1397,7 @@ func (x *Consumers) String() string {
 func (*Consumers) ProtoMessage() {}
 
 func (x *Consumers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1410,7 @@ func (x *Consumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumers.ProtoReflect.Descriptor instead.
 func (*Consumers) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Consumers) GetGeneration() *Generation {
@@ -1177,14 +1476,17 @@ type Consumer struct {
 	// it.
 	Away bool `protobuf:"varint,14,opt,name=away,proto3" json:"away,omitempty"`
 	// Set if the member uses Kafka's classic consumer group protocol.
-	Classic       *Classic `protobuf:"bytes,15,opt,name=classic,proto3" json:"classic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Classic *Classic `protobuf:"bytes,15,opt,name=classic,proto3" json:"classic,omitempty"`
+	// True if a reset removed the member, and it has rejoined but not fetched offsets yet. Since
+	// version 12.
+	HasStalePositions bool `protobuf:"varint,16,opt,name=has_stale_positions,json=hasStalePositions,proto3" json:"has_stale_positions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1498,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1511,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Consumer) GetId() string {
@@ -1317,6 +1619,13 @@ func (x *Consumer) GetClassic() *Classic {
 	return nil
 }
 
+func (x *Consumer) GetHasStalePositions() bool {
+	if x != nil {
+		return x.HasStalePositions
+	}
+	return false
+}
+
 // Classic holds the additional state of a member that uses the classic protocol.
 type Classic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1330,7 +1639,7 @@ type Classic struct {
 
 func (x *Classic) Reset() {
 	*x = Classic{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1651,7 @@ func (x *Classic) String() string {
 func (*Classic) ProtoMessage() {}
 
 func (x *Classic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1664,7 @@ func (x *Classic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Classic.ProtoReflect.Descriptor instead.
 func (*Classic) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Classic) GetSessionMs() int64 {
@@ -1388,7 +1697,7 @@ type Assigned struct {
 
 func (x *Assigned) Reset() {
 	*x = Assigned{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1709,7 @@ func (x *Assigned) String() string {
 func (*Assigned) ProtoMessage() {}
 
 func (x *Assigned) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1722,7 @@ func (x *Assigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assigned.ProtoReflect.Descriptor instead.
 func (*Assigned) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Assigned) GetTopicId() uint64 {
@@ -1450,7 +1759,7 @@ type Uptime_Period struct {
 
 func (x *Uptime_Period) Reset() {
 	*x = Uptime_Period{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1771,7 @@ func (x *Uptime_Period) String() string {
 func (*Uptime_Period) ProtoMessage() {}
 
 func (x *Uptime_Period) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1784,7 @@ func (x *Uptime_Period) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uptime_Period.ProtoReflect.Descriptor instead.
 func (*Uptime_Period) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2, 0}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *Uptime_Period) GetFromMs() int64 {
@@ -1505,7 +1814,7 @@ type CopiedCommit_Entry struct {
 
 func (x *CopiedCommit_Entry) Reset() {
 	*x = CopiedCommit_Entry{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1826,7 @@ func (x *CopiedCommit_Entry) String() string {
 func (*CopiedCommit_Entry) ProtoMessage() {}
 
 func (x *CopiedCommit_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1839,7 @@ func (x *CopiedCommit_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopiedCommit_Entry.ProtoReflect.Descriptor instead.
 func (*CopiedCommit_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3, 0}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6, 0}
 }
 
 func (x *CopiedCommit_Entry) GetOffset() *Committed {
@@ -1560,7 +1869,7 @@ type PendingOffsets_Entry struct {
 
 func (x *PendingOffsets_Entry) Reset() {
 	*x = PendingOffsets_Entry{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[19]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1881,7 @@ func (x *PendingOffsets_Entry) String() string {
 func (*PendingOffsets_Entry) ProtoMessage() {}
 
 func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[19]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1894,7 @@ func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingOffsets_Entry.ProtoReflect.Descriptor instead.
 func (*PendingOffsets_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5, 0}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8, 0}
 }
 
 func (x *PendingOffsets_Entry) GetProducerId() int64 {
@@ -1606,7 +1915,7 @@ var File_multiraft_coordinator_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\x1a*multiraft/coordinator/v1/transaction.proto\"\xda\x06\n" +
+	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\x1a*multiraft/coordinator/v1/transaction.proto\"\xa2\a\n" +
 	"\aCommand\x12:\n" +
 	"\x06commit\x18\x01 \x01(\v2 .multiraft.coordinator.v1.CommitH\x00R\x06commit\x12F\n" +
 	"\n" +
@@ -1620,9 +1929,28 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\x14transactional_commit\x18\b \x01(\v2-.multiraft.coordinator.v1.TransactionalCommitH\x00R\x13transactionalCommit\x12M\n" +
 	"\rcopied_commit\x18\t \x01(\v2&.multiraft.coordinator.v1.CopiedCommitH\x00R\fcopiedCommit\x12:\n" +
 	"\x06uptime\x18\n" +
-	" \x01(\v2 .multiraft.coordinator.v1.UptimeH\x00R\x06uptime\x12H\n" +
+	" \x01(\v2 .multiraft.coordinator.v1.UptimeH\x00R\x06uptime\x12F\n" +
+	"\rreset_offsets\x18\v \x01(\v2\x1f.multiraft.coordinator.v1.ResetH\x00R\fresetOffsets\x12H\n" +
 	"\ftopic_starts\x18d \x01(\v2%.multiraft.coordinator.v1.TopicStartsR\vtopicStartsB\t\n" +
-	"\acommand\"\xb9\x01\n" +
+	"\acommand\"\xa8\x01\n" +
+	"\x05Reset\x128\n" +
+	"\x06commit\x18\x01 \x01(\v2 .multiraft.coordinator.v1.CommitR\x06commit\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x05R\n" +
+	"generation\x125\n" +
+	"\x05fence\x18\x04 \x01(\v2\x1f.multiraft.coordinator.v1.FenceR\x05fence\"n\n" +
+	"\x05Fence\x12'\n" +
+	"\x0fawaited_members\x18\x01 \x01(\rR\x0eawaitedMembers\x12\x1d\n" +
+	"\n" +
+	"client_ids\x18\x02 \x03(\tR\tclientIds\x12\x1d\n" +
+	"\n" +
+	"member_ids\x18\x03 \x03(\tR\tmemberIds\"\x91\x01\n" +
+	"\fResetHistory\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\tR\x03ids\x125\n" +
+	"\x05fence\x18\x03 \x01(\v2\x1f.multiraft.coordinator.v1.FenceR\x05fence\x12\"\n" +
+	"\rfence_time_ms\x18\x04 \x01(\x03R\vfenceTimeMs\"\xb9\x01\n" +
 	"\vTopicStarts\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12U\n" +
 	"\n" +
@@ -1651,10 +1979,11 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\x05Entry\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12;\n" +
-	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"]\n" +
+	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"\x9d\x01\n" +
 	"\x06Commit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12=\n" +
-	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\"\xef\x01\n" +
+	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\x12>\n" +
+	"\x06sender\x18\x03 \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\"\xaf\x02\n" +
 	"\tCommitted\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
@@ -1663,7 +1992,8 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12\x17\n" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06copied\x18\a \x01(\bR\x06copied\x12!\n" +
-	"\fretention_ms\x18\b \x01(\x03R\vretentionMs\"\xd6\x02\n" +
+	"\fretention_ms\x18\b \x01(\x03R\vretentionMs\x12>\n" +
+	"\x06sender\x18\t \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\"\xd6\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
@@ -1706,7 +2036,7 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\afollows\x18\x02 \x01(\x04R\afollows\x12<\n" +
 	"\achanged\x18\x03 \x03(\v2\".multiraft.coordinator.v1.ConsumerR\achanged\x12\x12\n" +
-	"\x04gone\x18\x04 \x03(\tR\x04gone\"\x87\x04\n" +
+	"\x04gone\x18\x04 \x03(\tR\x04gone\"\xb7\x04\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x1b\n" +
@@ -1723,7 +2053,8 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\arevoked\x18\f \x03(\v2\".multiraft.coordinator.v1.AssignedR\arevoked\x12:\n" +
 	"\x06target\x18\r \x03(\v2\".multiraft.coordinator.v1.AssignedR\x06target\x12\x12\n" +
 	"\x04away\x18\x0e \x01(\bR\x04away\x12;\n" +
-	"\aclassic\x18\x0f \x01(\v2!.multiraft.coordinator.v1.ClassicR\aclassic\"j\n" +
+	"\aclassic\x18\x0f \x01(\v2!.multiraft.coordinator.v1.ClassicR\aclassic\x12.\n" +
+	"\x13has_stale_positions\x18\x10 \x01(\bR\x11hasStalePositions\"j\n" +
 	"\aClassic\x12\x1d\n" +
 	"\n" +
 	"session_ms\x18\x01 \x01(\x03R\tsessionMs\x12@\n" +
@@ -1733,7 +2064,11 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05since\x18\x03 \x03(\x05R\x05sinceBOZMgithub.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1;coordinatorv1b\x06proto3"
+	"\x05since\x18\x03 \x03(\x05R\x05since*r\n" +
+	"\fCommitSender\x12\x1d\n" +
+	"\x19COMMIT_SENDER_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18COMMIT_SENDER_NON_MEMBER\x10\x01\x12%\n" +
+	"!COMMIT_SENDER_NON_MEMBER_PRODUCER\x10\x02BOZMgithub.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1;coordinatorv1b\x06proto3"
 
 var (
 	file_multiraft_coordinator_v1_coordinator_proto_rawDescOnce sync.Once
@@ -1747,69 +2082,80 @@ func file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP() []byte {
 	return file_multiraft_coordinator_v1_coordinator_proto_rawDescData
 }
 
-var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_multiraft_coordinator_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_multiraft_coordinator_v1_coordinator_proto_goTypes = []any{
-	(*Command)(nil),              // 0: multiraft.coordinator.v1.Command
-	(*TopicStarts)(nil),          // 1: multiraft.coordinator.v1.TopicStarts
-	(*Uptime)(nil),               // 2: multiraft.coordinator.v1.Uptime
-	(*CopiedCommit)(nil),         // 3: multiraft.coordinator.v1.CopiedCommit
-	(*TransactionalCommit)(nil),  // 4: multiraft.coordinator.v1.TransactionalCommit
-	(*PendingOffsets)(nil),       // 5: multiraft.coordinator.v1.PendingOffsets
-	(*Commit)(nil),               // 6: multiraft.coordinator.v1.Commit
-	(*Committed)(nil),            // 7: multiraft.coordinator.v1.Committed
-	(*Generation)(nil),           // 8: multiraft.coordinator.v1.Generation
-	(*Member)(nil),               // 9: multiraft.coordinator.v1.Member
-	(*Protocol)(nil),             // 10: multiraft.coordinator.v1.Protocol
-	(*Forget)(nil),               // 11: multiraft.coordinator.v1.Forget
-	(*Consumers)(nil),            // 12: multiraft.coordinator.v1.Consumers
-	(*Consumer)(nil),             // 13: multiraft.coordinator.v1.Consumer
-	(*Classic)(nil),              // 14: multiraft.coordinator.v1.Classic
-	(*Assigned)(nil),             // 15: multiraft.coordinator.v1.Assigned
-	nil,                          // 16: multiraft.coordinator.v1.TopicStarts.PartitionsEntry
-	(*Uptime_Period)(nil),        // 17: multiraft.coordinator.v1.Uptime.Period
-	(*CopiedCommit_Entry)(nil),   // 18: multiraft.coordinator.v1.CopiedCommit.Entry
-	(*PendingOffsets_Entry)(nil), // 19: multiraft.coordinator.v1.PendingOffsets.Entry
-	(*TransactionCommand)(nil),   // 20: multiraft.coordinator.v1.TransactionCommand
-	(*RecoverTransactions)(nil),  // 21: multiraft.coordinator.v1.RecoverTransactions
-	(*ParticipantCommand)(nil),   // 22: multiraft.coordinator.v1.ParticipantCommand
-	(*ProducerIdentity)(nil),     // 23: multiraft.coordinator.v1.ProducerIdentity
+	(CommitSender)(0),            // 0: multiraft.coordinator.v1.CommitSender
+	(*Command)(nil),              // 1: multiraft.coordinator.v1.Command
+	(*Reset)(nil),                // 2: multiraft.coordinator.v1.Reset
+	(*Fence)(nil),                // 3: multiraft.coordinator.v1.Fence
+	(*ResetHistory)(nil),         // 4: multiraft.coordinator.v1.ResetHistory
+	(*TopicStarts)(nil),          // 5: multiraft.coordinator.v1.TopicStarts
+	(*Uptime)(nil),               // 6: multiraft.coordinator.v1.Uptime
+	(*CopiedCommit)(nil),         // 7: multiraft.coordinator.v1.CopiedCommit
+	(*TransactionalCommit)(nil),  // 8: multiraft.coordinator.v1.TransactionalCommit
+	(*PendingOffsets)(nil),       // 9: multiraft.coordinator.v1.PendingOffsets
+	(*Commit)(nil),               // 10: multiraft.coordinator.v1.Commit
+	(*Committed)(nil),            // 11: multiraft.coordinator.v1.Committed
+	(*Generation)(nil),           // 12: multiraft.coordinator.v1.Generation
+	(*Member)(nil),               // 13: multiraft.coordinator.v1.Member
+	(*Protocol)(nil),             // 14: multiraft.coordinator.v1.Protocol
+	(*Forget)(nil),               // 15: multiraft.coordinator.v1.Forget
+	(*Consumers)(nil),            // 16: multiraft.coordinator.v1.Consumers
+	(*Consumer)(nil),             // 17: multiraft.coordinator.v1.Consumer
+	(*Classic)(nil),              // 18: multiraft.coordinator.v1.Classic
+	(*Assigned)(nil),             // 19: multiraft.coordinator.v1.Assigned
+	nil,                          // 20: multiraft.coordinator.v1.TopicStarts.PartitionsEntry
+	(*Uptime_Period)(nil),        // 21: multiraft.coordinator.v1.Uptime.Period
+	(*CopiedCommit_Entry)(nil),   // 22: multiraft.coordinator.v1.CopiedCommit.Entry
+	(*PendingOffsets_Entry)(nil), // 23: multiraft.coordinator.v1.PendingOffsets.Entry
+	(*TransactionCommand)(nil),   // 24: multiraft.coordinator.v1.TransactionCommand
+	(*RecoverTransactions)(nil),  // 25: multiraft.coordinator.v1.RecoverTransactions
+	(*ParticipantCommand)(nil),   // 26: multiraft.coordinator.v1.ParticipantCommand
+	(*ProducerIdentity)(nil),     // 27: multiraft.coordinator.v1.ProducerIdentity
 }
 var file_multiraft_coordinator_v1_coordinator_proto_depIdxs = []int32{
-	6,  // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
-	8,  // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
-	11, // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
-	12, // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
-	20, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
-	21, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
-	22, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
-	4,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
-	3,  // 8: multiraft.coordinator.v1.Command.copied_commit:type_name -> multiraft.coordinator.v1.CopiedCommit
-	2,  // 9: multiraft.coordinator.v1.Command.uptime:type_name -> multiraft.coordinator.v1.Uptime
-	1,  // 10: multiraft.coordinator.v1.Command.topic_starts:type_name -> multiraft.coordinator.v1.TopicStarts
-	16, // 11: multiraft.coordinator.v1.TopicStarts.partitions:type_name -> multiraft.coordinator.v1.TopicStarts.PartitionsEntry
-	17, // 12: multiraft.coordinator.v1.Uptime.periods:type_name -> multiraft.coordinator.v1.Uptime.Period
-	18, // 13: multiraft.coordinator.v1.CopiedCommit.entries:type_name -> multiraft.coordinator.v1.CopiedCommit.Entry
-	23, // 14: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
-	6,  // 15: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
-	19, // 16: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
-	7,  // 17: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
-	9,  // 18: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
-	10, // 19: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	7,  // 20: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
-	8,  // 21: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
-	13, // 22: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
-	15, // 23: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
-	15, // 24: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
-	15, // 25: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
-	14, // 26: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
-	10, // 27: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	7,  // 28: multiraft.coordinator.v1.CopiedCommit.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
-	7,  // 29: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	10, // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
+	12, // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
+	15, // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
+	16, // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
+	24, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
+	25, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
+	26, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
+	8,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
+	7,  // 8: multiraft.coordinator.v1.Command.copied_commit:type_name -> multiraft.coordinator.v1.CopiedCommit
+	6,  // 9: multiraft.coordinator.v1.Command.uptime:type_name -> multiraft.coordinator.v1.Uptime
+	2,  // 10: multiraft.coordinator.v1.Command.reset_offsets:type_name -> multiraft.coordinator.v1.Reset
+	5,  // 11: multiraft.coordinator.v1.Command.topic_starts:type_name -> multiraft.coordinator.v1.TopicStarts
+	10, // 12: multiraft.coordinator.v1.Reset.commit:type_name -> multiraft.coordinator.v1.Commit
+	3,  // 13: multiraft.coordinator.v1.Reset.fence:type_name -> multiraft.coordinator.v1.Fence
+	3,  // 14: multiraft.coordinator.v1.ResetHistory.fence:type_name -> multiraft.coordinator.v1.Fence
+	20, // 15: multiraft.coordinator.v1.TopicStarts.partitions:type_name -> multiraft.coordinator.v1.TopicStarts.PartitionsEntry
+	21, // 16: multiraft.coordinator.v1.Uptime.periods:type_name -> multiraft.coordinator.v1.Uptime.Period
+	22, // 17: multiraft.coordinator.v1.CopiedCommit.entries:type_name -> multiraft.coordinator.v1.CopiedCommit.Entry
+	27, // 18: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
+	10, // 19: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
+	23, // 20: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
+	11, // 21: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
+	0,  // 22: multiraft.coordinator.v1.Commit.sender:type_name -> multiraft.coordinator.v1.CommitSender
+	0,  // 23: multiraft.coordinator.v1.Committed.sender:type_name -> multiraft.coordinator.v1.CommitSender
+	13, // 24: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
+	14, // 25: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	11, // 26: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
+	12, // 27: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
+	17, // 28: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
+	19, // 29: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
+	19, // 30: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
+	19, // 31: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
+	18, // 32: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
+	14, // 33: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	11, // 34: multiraft.coordinator.v1.CopiedCommit.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	11, // 35: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_coordinator_v1_coordinator_proto_init() }
@@ -1829,19 +2175,21 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 		(*Command_TransactionalCommit)(nil),
 		(*Command_CopiedCommit)(nil),
 		(*Command_Uptime)(nil),
+		(*Command_ResetOffsets)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_coordinator_v1_coordinator_proto_rawDesc), len(file_multiraft_coordinator_v1_coordinator_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   20,
+			NumEnums:      1,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_multiraft_coordinator_v1_coordinator_proto_goTypes,
 		DependencyIndexes: file_multiraft_coordinator_v1_coordinator_proto_depIdxs,
+		EnumInfos:         file_multiraft_coordinator_v1_coordinator_proto_enumTypes,
 		MessageInfos:      file_multiraft_coordinator_v1_coordinator_proto_msgTypes,
 	}.Build()
 	File_multiraft_coordinator_v1_coordinator_proto = out.File
