@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -25,9 +26,23 @@ func (c *Client) DescribeConsumerGroup(
 }
 
 // CommitOffsets sets the committed offsets of an inactive consumer group. The error is
-// [ConsumerGroupInUse] if the consumer group has members.
+// [ConsumerGroupInUse] if the consumer group has members. For such a group, use
+// [Client.ResetOffsets].
 func (c *Client) CommitOffsets(ctx context.Context, group string, offsets ...*multiraftv1.OffsetToCommit) error {
 	return c.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets})
+}
+
+// ResetOffsets sets the committed offsets of a consumer group, even while its consumers run. The
+// members lose their partitions, rejoin and continue from the committed offsets. The reset takes
+// effect at most once, although the client retries it.
+//
+// If the consumers could not follow safely, nothing changes, and the error is [ConsumerGroupInUse]
+// with the cause. [Client.DescribeConsumerGroup] reports that cause in advance.
+func (c *Client) ResetOffsets(ctx context.Context, group string, offsets ...*multiraftv1.OffsetToCommit) error {
+	_, err := callRPC(ctx, &c.rpcClient, "reset offsets of consumer group "+group,
+		multiraftv1.ConsumerServiceClient.CommitOffsets,
+		&multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets, ResetId: rand.Text()})
+	return err
 }
 
 func (c *rpcClient) commitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) error {

@@ -181,7 +181,7 @@ func (m *consumerGroupMember) commitErrorToReport(err error) error {
 			Op:     "commit offsets of consumer group " + m.groupName,
 			Code:   codes.FailedPrecondition,
 			Reason: ConsumerReplaced,
-			Message: "this member timed out and was removed from the consumer group; " +
+			Message: "this member was removed from the consumer group by a timeout or an offset reset; " +
 				"records since the last commit may be redelivered",
 		}
 	}
@@ -242,7 +242,8 @@ func (m *consumerGroupMember) heartbeat(
 // handleRemovalFromGroup drops all partitions after the coordinator has removed this member.
 func (m *consumerGroupMember) handleRemovalFromGroup() {
 	m.wasRemovedBeforeCommit = m.assignment.dropAllPartitions() || m.wasRemovedBeforeCommit
-	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining",
+	m.client.cfg.Logger.Warn(
+		"multiraftd: this member was removed from the consumer group by a timeout or an offset reset; rejoining",
 		"group", m.groupName, "member", m.memberID)
 }
 

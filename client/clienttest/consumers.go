@@ -95,6 +95,12 @@ func (s *consumerService) CommitOffsets(
 		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
 
+	if req.GetResetId() != "" {
+		for _, m := range slices.Clone(g.GetMembers()) {
+			s.cluster.coordinator.removeMember(g, m.GetMemberId())
+		}
+	}
+
 	for _, o := range req.GetOffsets() {
 		position := s.cluster.coordinator.findOrAddCommittedOffset(g, o)
 		position.Committed = &o.Offset

@@ -223,13 +223,15 @@ func partitionInList(p *multiraftv1.TopicPartition, all []*multiraftv1.TopicPart
 }
 
 // checkOffsetCommit validates the sender of an offset commit. A member must have the current member
-// epoch. A non-member may commit only while the consumer group is empty.
+// epoch. A non-member may commit only while the consumer group is empty, or in a reset.
 func (c *groupCoordinator) checkOffsetCommit(
 	g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest,
 ) error {
 	m := c.members[req.GetMemberId()]
 	switch {
-	case req.GetMemberId() == "" && len(g.GetMembers()) > 0:
+	case req.GetResetId() != "" && g.GetResetRefusal() != "":
+		return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", g.GetResetRefusal(), 0))
+	case req.GetResetId() == "" && req.GetMemberId() == "" && len(g.GetMembers()) > 0:
 		return consumerGroupInUseError()
 	case req.GetMemberId() != "" && (m == nil || m.epoch != req.GetMemberEpoch()):
 		return memberFencedError()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -83,20 +84,47 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 	})
 }
 
-func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
+func TestConsumerResetCoversRunningGroup(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		for _, topic := range []string{"a", "b", "unread"} {
+			c.cluster.CreateTopic(topic, 1)
+			c.mustRun("x\ny\n", "append", topic)
+		}
+
+		group := &multiraftv1.DescribeConsumerGroupResponse{
+			Group:     "g",
+			Positions: []*multiraftv1.ConsumerPosition{{Topic: "b"}, {Topic: "a"}},
+		}
+		members := []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}}
+		const table = "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET a 0 - 2 b 0 - 2"
+		for _, step := range []struct {
+			members                       []*multiraftv1.ConsumerGroupMember
+			refusal, flag, stdout, stderr string
+		}{
+			{members, "the cause", "--dry-run", table, "would fail now: the cause"},
+			{members, "the cause", "", "", "the cause"},
+			{nil, "the cause", "", "", "waiting to see whether it has stopped"},
+			{members, "", "", table, "running members (1) rejoin"},
+		} {
+			group.Members, group.ResetRefusal = step.members, step.refusal
+			c.cluster.SetConsumerGroup(group)
+			r := c.run(nil, strings.Fields("consumer reset g --to end "+step.flag)...)
+			if collapseSpaces(r.stdout) != step.stdout || !strings.Contains(r.stderr, step.stderr) ||
+				(r.exitCode == cli.ExitOK) != (step.stdout != "") {
+				t.Errorf("consumer reset = %+v, want %+v", r, step)
+			}
+		}
+	})
+}
+
+func TestConsumerDeleteNeedsEmptyGroup(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("orders", 2)
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
-	for _, args := range []string{
-		"reset billing --topic orders --to end",
-		"reset billing --topic orders --to end --dry-run",
-		"delete billing",
-	} {
-		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
-		if r.exitCode != cli.ExitFailed || r.stdout != "" ||
-			!strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
-			t.Errorf("consumer %s = %+v, want ExitFailed with 'while it has members' and empty stdout", args, r)
-		}
+	if r := c.run(nil, "consumer", "delete", "billing"); r.exitCode != cli.ExitFailed || r.stdout != "" ||
+		!strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
+		t.Errorf("consumer delete = %+v, want ExitFailed with 'while it has members' and empty stdout", r)
 	}
 
 	c.mustRun("", "consumer", "reset", "g", "--topic", "orders", "--to", "end")
@@ -113,7 +141,8 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 func TestConsumerResetValidatesFlags(t *testing.T) {
 	c := startCluster(t, 1)
 	for args, want := range map[string]string{
-		"g --to end":                            "--topic",
+		"g --to end --partition 1":              "--partition needs --topic",
+		"g --to end --topic=":                   "--topic needs a name",
 		"g --topic t":                           "--to",
 		"g --topic t --to 0m":                   `invalid --to value "0m"`,
 		"g --topic t --to soon":                 `invalid --to value "soon"`,

@@ -11,7 +11,7 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 	c := startCluster(t, 1)
 	for line, want := range map[string]string{
 		"topic create":               "mrctl topic create needs NAME",
-		"consumer reset":             "needs GROUP, --to and --topic",
+		"consumer reset":             "needs GROUP and --to",
 		"topic describe":             "needs NAME",
 		"topic ls":                   "did you mean mrctl topic list?",
 		"status":                     "did you mean mrctl cluster status or mrctl mirror status?",

@@ -248,6 +248,8 @@ func grpcGroupCases(id uint64) []auditCase {
 	return []auditCase{
 		{&v1.CommitOffsetsRequest{Group: "h", Offsets: []*v1.OffsetToCommit{{TopicId: id, Offset: 1}}},
 			"done reset-offsets group:h topic=t offsets=0:1"},
+		{&v1.CommitOffsetsRequest{Group: "h", ResetId: "r", Offsets: []*v1.OffsetToCommit{{TopicId: id, Offset: 2}}},
+			"done reset-offsets group:h topic=t offsets=0:2"},
 		{
 			&v1.CommitOffsetsRequest{
 				Group:       "h",

@@ -261,13 +261,14 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 			}
 		}
 
-		code, page := r.requestPage("/reset", url.Values{
-			"group":    {"billing"},
-			"topic_id": {fmt.Sprint(id)},
-			"to":       {"0:1"},
-		})
-		if code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
-			t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
+		// The consumer group has a member, and the second submission of a form has no effect.
+		consumer, err := r.client.NewConsumer(r.ctx, "billing", []string{"orders"}, client.ConsumerConfig{})
+		must(t, err)
+		defer func() { must(t, consumer.Close()) }()
+		r.assertPageContains(200, "Each member will rejoin", "/reset?group=billing&topic=orders&to=1", nil)
+		for _, to := range []string{"0:1", "0:2"} {
+			r.assertPageContains(200, "The consumer group will resume from the new offsets.", "/reset",
+				formValues("group", "billing", "topic_id", fmt.Sprint(id), "to", to, "reset_id", "a"))
 		}
 
 		g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")

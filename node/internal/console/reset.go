@@ -1,7 +1,9 @@
 package console
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"strings"
@@ -21,6 +23,8 @@ type offsetResetPage struct {
 	Partition                          string // empty for all partitions
 	TopicID                            uint64
 	MemberCount                        int
+	ResetID                            string // makes a repeated submission of the form harmless
+	Refusal                            string
 	IsFuture                           bool
 	PartitionResets                    []offsetReset
 	RecordsSkipped, RecordsRedelivered int64
@@ -70,7 +74,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	}
 
 	p.IsFuture = to.IsFuture(time.Now())
-	p.MemberCount = len(group.GetMembers())
+	p.MemberCount, p.Refusal, p.ResetID = len(group.GetMembers()), group.GetResetRefusal(), rand.Text()
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true}
 	if p.Partition != "" {
 		number, err := parseFormInt(r, "partition", 0, partitionsMax-1)
@@ -144,7 +148,10 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 		return nil, err
 	}
 
-	req := &multiraftv1.CommitOffsetsRequest{Group: r.FormValue("group")}
+	req := &multiraftv1.CommitOffsetsRequest{
+		Group:   r.FormValue("group"),
+		ResetId: cmp.Or(r.FormValue("reset_id"), rand.Text()),
+	}
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
 		if _, err := fmt.Sscanf(to, "%d:%d", &o.Partition, &o.Offset); err != nil {

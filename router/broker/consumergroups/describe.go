@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
@@ -51,7 +52,7 @@ func (s *ConsumerGroups) describeAsCoordinator(
 	group := req.GetGroup()
 	d, err := callCoordinator(ctx, s.deps, h,
 		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
-			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
+			return &coordinator.DescribeGroupRequest{Group: group, NowMillis: time.Now().UnixMilli(), Reply: reply}
 		})
 	if err != nil {
 		return nil, err
@@ -69,6 +70,7 @@ func (s *ConsumerGroups) describeAsCoordinator(
 	}
 
 	resp := describeConsumerGroup(s.deps.Backend, d, committed)
+	resp.ResetRefusal = s.describeResetRefusal(d)
 	if !req.GetSkipLag() {
 		s.lagMonitor.MeasureConsumerGroups(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
 	}

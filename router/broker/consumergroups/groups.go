@@ -109,7 +109,7 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(
 }
 
 // CommitOffsets commits offsets for a consumer group member. A request without a member ID is
-// allowed only while the consumer group has no members.
+// allowed only while the consumer group has no members, unless it is a reset.
 func (s *ConsumerGroups) CommitOffsets(
 	ctx context.Context, req *multiraftv1.CommitOffsetsRequest,
 ) (*multiraftv1.CommitOffsetsResponse, error) {
@@ -128,6 +128,10 @@ func (s *ConsumerGroups) CommitOffsets(
 		if err := s.checkNoQueue(req.GetGroup()); err != nil {
 			return nil, err
 		}
+	}
+
+	if req.GetResetId() != "" {
+		return &multiraftv1.CommitOffsetsResponse{}, s.resetOffsets(ctx, req, offsets)
 	}
 
 	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse),
@@ -160,6 +164,11 @@ func ParseOffsetCommit(
 ) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
+	}
+
+	if id := req.GetResetId(); len(id) > coordinator.ResetIDBytesMax || id != "" && req.GetMemberId() != "" {
+		return nil, reason.InvalidField("reset_id", "a reset must have an ID of at most %d bytes, and no member ID",
+			coordinator.ResetIDBytesMax)
 	}
 
 	table := d.Backend.Table()
@@ -282,6 +291,8 @@ func MapCoordinatorError(err error) error {
 		return reason.InvalidField("metadata", "%v", err)
 	case errors.Is(err, coordinator.ErrUnknownGroup):
 		return reason.Errorf(reason.UnknownConsumerGroup, "%v", err)
+	case errors.Is(err, coordinator.ErrUnsafeReset):
+		return reason.Errorf(reason.ConsumerGroupInUse, "%v", err)
 	case errors.Is(err, coordinator.ErrGroupNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
 		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrGroupNotEmpty)
 	case errors.Is(err, coordinator.ErrLimitReached), errors.Is(err, coordinator.ErrOffsetMemoryFull),

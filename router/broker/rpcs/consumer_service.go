@@ -25,7 +25,7 @@ var consumerService = newService("ConsumerService", []*RPC{
 	},
 	{
 		Name:      "CommitOffsets",
-		Purpose:   "Commits offsets for a member, or resets the offsets of a consumer group that has no members.",
+		Purpose:   "Commits offsets for a member, or [resets](#resetting-offsets) the offsets of a consumer group.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition, reason.ConsumerGroupInUse,

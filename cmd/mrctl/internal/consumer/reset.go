@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
+// idlePollsMax, in seconds, outlasts the time for which the coordinator counts a non-member as running.
+const idlePollsMax = 11
+
 type resetOptions struct {
 	*cli.Options
 	consumerGroup, topic string
@@ -31,11 +35,15 @@ type resetOptions struct {
 func newResetCommand(o *cli.Options) *cobra.Command {
 	r := &resetOptions{Options: o}
 	cmd := &cobra.Command{
-		Use: "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|+N|-N|@TIME " +
+		Use: "reset GROUP [--topic TOPIC [--partition N]] --to start|earliest|end|latest|OFFSET|+N|-N|@TIME " +
 			"[--dry-run]",
-		Short: "Reset the committed offsets of an inactive consumer group",
-		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
-partition. The consumer group must have no members, so stop its consumers first.
+		Short: "Reset the committed offsets of a consumer group, even while it runs",
+		Long: `Reset a consumer group's committed offsets in all its topics, in one topic, or in one
+partition. The group's topics are those with a committed offset or an assigned member.
+
+Running consumers lose their partitions, rejoin, and continue from the committed offsets.
+If they cannot do that safely, as with Kafka Streams or an open transaction, mrctl changes
+nothing and prints the cause. --dry-run always prints the new offsets.
 
 The reset applies immediately, and mrctl prints the previous and the new offsets. To
 undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
@@ -50,7 +58,7 @@ removed by compaction do not count. A number above 1000 counts offsets instead, 
 includes all of those.`,
 		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
-			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
+			"mrctl consumer reset billing --to @2026-01-31T12:00:00Z --dry-run",
 			"mrctl consumer reset billing --topic orders --partition 2 --to 1200",
 			"mrctl consumer reset billing --topic orders --partition 2 --to +1",
 		),
@@ -59,6 +67,10 @@ includes all of those.`,
 			r.consumerGroup = args[0]
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
+			}
+			// An empty variable in a script must not widen the reset to all topics.
+			if r.topic == "" && (cmd.Flags().Changed("topic") || cmd.Flags().Changed("partition")) {
+				return cli.UsageError(errors.New("--topic needs a name, and --partition needs --topic"))
 			}
 
 			var err error
@@ -81,13 +93,13 @@ includes all of those.`,
 	}
 
 	f := cmd.Flags()
-	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
+	f.StringVar(&r.topic, "topic", "", "reset only this `topic` instead of all topics of the consumer group")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
 	f.StringVar(&r.targetPositionFlag, "to", "", "`target` to reset the offsets to: "+
 		"start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, "+
 		"or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
-	cliutil.RequireFlags(cmd, "topic", "to")
+	cliutil.RequireFlags(cmd, "to")
 	return cmd
 }
 
@@ -106,9 +118,46 @@ type partitionResetResult struct {
 }
 
 func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
-	prior, err := r.committedOffsets(ctx, c)
+	group, err := r.describeGroup(ctx, c)
 	if err != nil {
 		return err
+	}
+
+	done, offsets, err := r.planReset(ctx, c, group)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case !r.dryRun:
+		if err := c.ResetOffsets(ctx, r.consumerGroup, offsets...); err != nil {
+			return err
+		}
+		if count := len(group.GetMembers()); count > 0 {
+			fmt.Fprintf(r.Stderr, "the running members (%d) rejoin and continue from the new offsets\n", count)
+		}
+	case group.GetResetRefusal() != "":
+		fmt.Fprintf(r.Stderr, "without --dry-run, this reset would fail now: %s\n", group.GetResetRefusal())
+	}
+	return r.PrintJSONOrText(cmd.OutOrStdout(), done, done.writeText)
+}
+
+// planReset computes the new offsets. group is nil if the consumer group does not exist.
+func (r *resetOptions) planReset(
+	ctx context.Context, c *client.Client, group *multiraftv1.DescribeConsumerGroupResponse,
+) (plan offsetResetResult, offsets []*multiraftv1.OffsetToCommit, err error) {
+	prior := map[partitionKey]*int64{}
+	var topics []string
+	for _, p := range group.GetPositions() {
+		prior[partitionKey{p.GetTopicId(), p.GetPartition()}] = p.Committed
+		topics = append(topics, p.GetTopic())
+	}
+
+	if r.topic != "" {
+		topics = []string{r.topic}
+	} else if len(topics) == 0 {
+		return plan, nil, fmt.Errorf("consumer group %q has no offsets and no assigned partitions; "+
+			"choose a topic with --topic", r.consumerGroup)
 	}
 
 	var partitions []uint32 // empty means all partitions
@@ -116,34 +165,30 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 		partitions = append(partitions, uint32(r.partition))
 	}
 
-	topic, err := c.Describe(ctx, r.topic, true, partitions...)
-	if err != nil {
-		return err
-	}
-
-	done := offsetResetResult{Group: r.consumerGroup, DryRun: r.dryRun, Partitions: []partitionResetResult{}}
-	var offsets []*multiraftv1.OffsetToCommit
-	for _, p := range topic.GetPartitions() {
-		committed := prior[partitionKey{topic.GetTopicId(), p.GetPartition()}]
-		offset, err := r.resolveOffset(ctx, c, p, committed)
+	plan = offsetResetResult{Group: r.consumerGroup, DryRun: r.dryRun, Partitions: []partitionResetResult{}}
+	slices.Sort(topics)
+	for _, name := range slices.Compact(topics) {
+		topic, err := c.Describe(ctx, name, true, partitions...)
 		if err != nil {
-			return err
+			return plan, nil, err
 		}
 
-		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), committed, offset})
-		offsets = append(offsets, &multiraftv1.OffsetToCommit{
-			TopicId:   topic.GetTopicId(),
-			Partition: p.GetPartition(),
-			Offset:    offset,
-		})
-	}
+		for _, p := range topic.GetPartitions() {
+			committed := prior[partitionKey{topic.GetTopicId(), p.GetPartition()}]
+			offset, err := r.resolveOffset(ctx, c, name, p, committed)
+			if err != nil {
+				return plan, nil, err
+			}
 
-	if !r.dryRun {
-		if err := c.CommitOffsets(ctx, r.consumerGroup, offsets...); err != nil {
-			return addHintIfGroupInUse(err, r.consumerGroup)
+			plan.Partitions = append(plan.Partitions, partitionResetResult{name, p.GetPartition(), committed, offset})
+			offsets = append(offsets, &multiraftv1.OffsetToCommit{
+				TopicId:   topic.GetTopicId(),
+				Partition: p.GetPartition(),
+				Offset:    offset,
+			})
 		}
 	}
-	return r.PrintJSONOrText(cmd.OutOrStdout(), done, done.writeText)
+	return plan, offsets, nil
 }
 
 func (g offsetResetResult) writeText(w io.Writer) {
@@ -160,39 +205,46 @@ type partitionKey struct {
 	partition uint32
 }
 
-// committedOffsets returns the consumer group's committed offsets. It fails if the consumer group
-// has members.
+// describeGroup returns the consumer group, or nil if it does not exist and the reset can create it.
+// That needs --topic, and a --to value that is not relative to committed offsets.
 //
-// If the consumer group does not exist, the result is empty and the reset creates the consumer
-// group. With a relative --to value such as +5, a missing consumer group is an error instead,
-// because there are no offsets to start from.
-func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
-	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
-	if errors.Is(err, client.UnknownConsumerGroup) && r.target.Kind != position.Signed {
-		if !r.dryRun {
-			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.consumerGroup)
+// A consumer that assigns its own partitions counts as running for some seconds after its last commit.
+// describeGroup waits for that long, so that a script can stop such a consumer and reset immediately.
+func (r *resetOptions) describeGroup(
+	ctx context.Context, c *client.Client,
+) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	for polls := 0; ; polls++ {
+		group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
+		if errors.Is(err, client.UnknownConsumerGroup) && r.target.Kind != position.Signed && r.topic != "" {
+			if !r.dryRun {
+				fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.consumerGroup)
+			}
+			return nil, nil
 		}
-		return nil, nil
-	}
+		if r.dryRun || group.GetResetRefusal() == "" || len(group.GetMembers()) > 0 || polls == idlePollsMax {
+			return group, err
+		}
 
-	if err == nil && len(group.GetMembers()) > 0 {
-		err = groupInUseError(r.consumerGroup)
+		if polls == 0 {
+			fmt.Fprintln(r.Stderr, "a client that is not a member has just committed offsets; "+
+				"waiting to see whether it has stopped")
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("cannot reset consumer group %q: %s: %w",
+				r.consumerGroup, group.GetResetRefusal(), ctx.Err())
+		}
 	}
-
-	positions := map[partitionKey]*int64{}
-	for _, p := range group.GetPositions() {
-		positions[partitionKey{p.GetTopicId(), p.GetPartition()}] = p.Committed
-	}
-	return positions, err
 }
 
 // resolveOffset converts the value of --to into an offset in partition p. committed is nil if the
 // partition has no committed offset.
 func (r *resetOptions) resolveOffset(
-	ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64,
+	ctx context.Context, c *client.Client, topic string, p *multiraftv1.PartitionInfo, committed *int64,
 ) (int64, error) {
-	name := fmt.Sprintf("%s/%d", r.topic, p.GetPartition())
-	partition := cli.ReadablePartition(ctx, c, r.topic, p)
+	name := fmt.Sprintf("%s/%d", topic, p.GetPartition())
+	partition := cli.ReadablePartition(ctx, c, topic, p)
 	offset, err := partition.Resolve(r.target, committed)
 
 	switch isShift := r.target.Kind == position.Signed; {
@@ -222,15 +274,11 @@ func (r *resetOptions) resolveOffset(
 	return within, nil
 }
 
-func groupInUseError(group string) error {
-	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have "+
-		"crashed, wait until %s shows no members", group, usertext.Command("mrctl consumer describe %s", group))
-}
-
 // addHintIfGroupInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
 func addHintIfGroupInUse(err error, group string) error {
 	if errors.Is(err, client.ConsumerGroupInUse) {
-		return groupInUseError(group)
+		return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have "+
+			"crashed, wait until %s shows no members", group, usertext.Command("mrctl consumer describe %s", group))
 	}
 	return err
 }

@@ -18,10 +18,10 @@ import (
 
 // OffsetFetch returns committed offsets. A request below version 8 names a single consumer group.
 // It is converted to the format for several consumer groups, and its response is converted back.
-func (h *Handler) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
+func (h *Handler) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest, clientID string) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= multiGroupFetchMinVersion {
-		resp.Groups = h.fetchOffsets(ctx, req, req.Groups)
+		resp.Groups = h.fetchOffsets(ctx, req, req.Groups, clientID)
 		return resp
 	}
 
@@ -34,7 +34,7 @@ func (h *Handler) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest)
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 
-	got := h.fetchOffsets(ctx, req, []kmsg.OffsetFetchRequestGroup{one})[0]
+	got := h.fetchOffsets(ctx, req, []kmsg.OffsetFetchRequestGroup{one}, clientID)[0]
 	resp.ErrorCode = got.ErrorCode
 	for _, t := range got.Topics {
 		topic := kmsg.NewOffsetFetchResponseTopic()
@@ -60,7 +60,7 @@ type offsetFetch struct {
 // fetchOffsets returns each consumer group's committed offsets for the requested partitions, or all its
 // offsets if the topic list is null.
 func (h *Handler) fetchOffsets(
-	ctx context.Context, req *kmsg.OffsetFetchRequest, groups []kmsg.OffsetFetchRequestGroup,
+	ctx context.Context, req *kmsg.OffsetFetchRequest, groups []kmsg.OffsetFetchRequestGroup, clientID string,
 ) []kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -79,7 +79,7 @@ func (h *Handler) fetchOffsets(
 		}
 	}
 
-	h.readCommittedOffsets(ctx, meta, fetches, req.RequireStable)
+	h.readCommittedOffsets(ctx, meta, fetches, req.RequireStable, clientID)
 
 	results := make([]kmsg.OffsetFetchResponseGroup, len(groups))
 	for i := range fetches {
@@ -218,13 +218,13 @@ func (h *Handler) listAllOffsets(
 // This node's metadata is then stale, and that topic may be the requested one. Reporting "no
 // offset" would wrongly make the consumer reset its position.
 func (h *Handler) readCommittedOffsets(
-	ctx context.Context, meta *metadata.State, fetches []offsetFetch, requireStable bool,
+	ctx context.Context, meta *metadata.State, fetches []offsetFetch, requireStable bool, clientID string,
 ) {
 	calls := make([]*groupCall[[]fetchedOffset], len(fetches))
 	for i := range fetches {
 		f := &fetches[i]
 		f.build = func(reply func([]fetchedOffset, error)) coordinator.Request {
-			return newOffsetFetchRequest(f.request, f.partitions, requireStable, reply)
+			return newOffsetFetchRequest(f.request, f.partitions, requireStable, clientID, reply)
 		}
 		calls[i] = &f.groupCall
 	}
@@ -236,7 +236,7 @@ func (h *Handler) readCommittedOffsets(
 		if f := &fetches[i]; f.err == nil && (len(f.value) < len(f.partitions) || len(f.failed) > 0) {
 			calls[i] = &groupCall[[]fetchedOffset]{group: f.group}
 			calls[i].build = func(reply func([]fetchedOffset, error)) coordinator.Request {
-				return newOffsetFetchRequest(f.request, nil, requireStable, reply)
+				return newOffsetFetchRequest(f.request, nil, requireStable, clientID, reply)
 			}
 			rereads = append(rereads, calls[i])
 		}
@@ -293,6 +293,7 @@ func newOffsetFetchRequest(
 	req kmsg.OffsetFetchRequestGroup,
 	partitions []coordinator.Partition,
 	requireStable bool,
+	clientID string,
 	reply func([]fetchedOffset, error),
 ) coordinator.Request {
 	var all []fetchedOffset
@@ -302,6 +303,7 @@ func newOffsetFetchRequest(
 		MemberEpoch:   req.MemberEpoch,
 		Partitions:    partitions,
 		RequireStable: requireStable,
+		KafkaClientID: &clientID,
 		OnUnstableOffset: func(p coordinator.Partition) {
 			all = append(all, fetchedOffset{
 				&coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex},

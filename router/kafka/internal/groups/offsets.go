@@ -52,13 +52,14 @@ func (h *Handler) findTopicForOffsets(
 
 // OffsetCommit stores a consumer group's offsets. Partitions fail individually if they are unknown,
 // unauthorized or assigned to another member, or if their metadata is too large.
-func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
+func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest, clientID string) kmsg.Response {
 	commit := &coordinator.OffsetCommitRequest{
-		Group:      req.Group,
-		User:       access.UserFromContext(ctx),
-		Generation: req.Generation,
-		MemberID:   handler.ValidUTF8(req.MemberID),
-		InstanceID: handler.StringOrEmpty(req.InstanceID),
+		Group:         req.Group,
+		User:          access.UserFromContext(ctx),
+		Generation:    req.Generation,
+		MemberID:      handler.ValidUTF8(req.MemberID),
+		InstanceID:    handler.StringOrEmpty(req.InstanceID),
+		KafkaClientID: &clientID,
 	}
 
 	resp := kmsg.NewPtrOffsetCommitResponse()

@@ -1,7 +1,7 @@
 """Prints the records of a topic, as a group consumer with the library's default settings.
 
-Usage: print_records.py aiokafka|classic|consumer SEEDS GROUP TOPIC
-The last two kinds are librdkafka with that group protocol.
+Usage: print_records.py aiokafka|classic|consumer SEEDS GROUP TOPIC [SETTING=VALUE...]
+The last two kinds are librdkafka with that group protocol. Only they take settings.
 """
 
 import asyncio
@@ -23,8 +23,9 @@ async def print_with_aiokafka(seeds: str, group: str, topic: str) -> None:
             print_line(record.value.decode())
 
 
-def print_with_librdkafka(protocol: str, seeds: str, group: str, topic: str) -> None:
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": seeds, "group.id": group, "group.protocol": protocol})
+def print_with_librdkafka(protocol: str, seeds: str, group: str, topic: str, settings: list[str]) -> None:
+    config = {"bootstrap.servers": seeds, "group.id": group, "group.protocol": protocol}
+    consumer = confluent_kafka.Consumer(config | dict(s.split("=", 1) for s in settings))
     consumer.subscribe([topic])
     while True:
         record = consumer.poll(1)
@@ -33,8 +34,8 @@ def print_with_librdkafka(protocol: str, seeds: str, group: str, topic: str) -> 
 
 
 if __name__ == "__main__":
-    kind, seeds, group, topic = sys.argv[1:]
+    kind, seeds, group, topic, *settings = sys.argv[1:]
     if kind == "aiokafka":
         asyncio.run(print_with_aiokafka(seeds, group, topic))
     else:
-        print_with_librdkafka(kind, seeds, group, topic)
+        print_with_librdkafka(kind, seeds, group, topic, settings)
