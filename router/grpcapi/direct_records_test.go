@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -97,6 +98,8 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 
 		l := n.awaitPartitionLeadership(ctx)
 		for offset := range raftcore.Offset(5) {
+			// A held write of an earlier entry would block the append's fsync.
+			testkit.AdvanceClock(t, time.Millisecond)
 			hold := make(chan struct{})
 			late.unblockCommits.Store(&hold)
 			appendWithTimestamps(ctx, t, l, 1)
