@@ -18,13 +18,21 @@ import (
 func (c *Client) Describe(
 	ctx context.Context, topic string, linearizable bool, partitions ...uint32,
 ) (*multiraftv1.DescribeResponse, error) {
+	return c.describeOn(ctx, 0, topic, linearizable, partitions...)
+}
+
+// describeOn asks the given node first, unless that is 0.
+func (c *Client) describeOn(
+	ctx context.Context, node uint64, topic string, linearizable bool, partitions ...uint32,
+) (*multiraftv1.DescribeResponse, error) {
 	req := &multiraftv1.DescribeRequest{
 		Topic:        &multiraftv1.DescribeRequest_Name{Name: topic},
 		Linearizable: linearizable,
 		Partitions:   partitions,
 	}
 
-	resp, err := callRPC(ctx, &c.rpcClient, "describe "+topic, multiraftv1.LogServiceClient.Describe, req)
+	call := unaryRequest{operationName: "describe " + topic, preferredNodeID: node}
+	resp, err := callRPCWith(ctx, &c.rpcClient, call, multiraftv1.LogServiceClient.Describe, req)
 	if err != nil {
 		return nil, err
 	}

@@ -52,37 +52,31 @@ type unaryAppender struct {
 // describedPartitions holds a description of the topic with each partition that has had an append.
 type describedPartitions map[uint32]*multiraftv1.DescribeResponse
 
-func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
-	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
-	isMissing := errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)
-	if cached && (isMissing || errors.Is(err, RecordTooLarge)) {
-		// The cached metadata may be stale, for example if the topic was re-created or its limit was
-		// raised. Nothing was stored, so a retry is safe.
-		receipt, _, err = a.lookupTopicAndAppend(ctx, topic, u)
-	}
-	return receipt, err
-}
-
-// lookupTopicAndAppend looks up the topic and appends the records. cached reports whether the
-// topic's metadata came from the cache.
-func (a *unaryAppender) lookupTopicAndAppend(
-	ctx context.Context, topic string, u unaryAppend,
-) (r Receipt, cached bool, err error) {
+func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (r Receipt, err error) {
 	if u.partition < 0 || u.partition > math.MaxInt32 {
-		return Receipt{}, false, newClientSideAppendError(UnknownPartition, codes.NotFound,
+		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound,
 			"partition %d of topic %s does not exist", u.partition, topic)
 	}
 
-	desc, cached, err := a.lookupTopic(ctx, topic, uint32(u.partition))
-	if err != nil {
-		return Receipt{}, false, err
-	}
+	// The metadata can be stale, from the cache or from a lagging node: the topic may have been re-created,
+	// or its limit raised. Nothing was stored then. The leader that has refused the append knows better.
+	var refusedBy uint64
+	for range 2 {
+		desc, lookupErr := a.lookupTopic(ctx, topic, uint32(u.partition), refusedBy)
+		if lookupErr != nil {
+			return Receipt{}, lookupErr
+		}
 
-	r, err = a.appendToKnownTopic(ctx, desc, u)
-	if err != nil && !errors.Is(err, OffsetInUse) {
-		a.evictCachedTopic(topic)
+		r, err = a.appendToKnownTopic(ctx, desc, u)
+		if err != nil && !errors.Is(err, OffsetInUse) {
+			a.evictCachedTopic(topic)
+		}
+		if !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) && !errors.Is(err, RecordTooLarge) {
+			break
+		}
+		refusedBy = desc.FindPartition(uint32(u.partition)).GetLeader()
 	}
-	return r, cached, err
+	return r, err
 }
 
 func (a *unaryAppender) appendToKnownTopic(
@@ -147,21 +141,21 @@ func newAppendItem(
 }
 
 // lookupTopic returns the metadata of a topic and one partition, which stays cached until an append
-// fails. cached reports whether the metadata came from the cache.
+// fails. It asks the given node first, unless that is 0.
 func (a *unaryAppender) lookupTopic(
-	ctx context.Context, topic string, partition uint32,
-) (desc *multiraftv1.DescribeResponse, cached bool, err error) {
+	ctx context.Context, topic string, partition uint32, node uint64,
+) (desc *multiraftv1.DescribeResponse, err error) {
 	a.client.mu.Lock()
 	desc = a.topicCache[topic][partition]
 	a.client.mu.Unlock()
 
 	if desc != nil {
-		return desc, true, nil
+		return desc, nil
 	}
 
-	desc, err = a.client.Describe(ctx, topic, false, partition)
+	desc, err = a.client.describeOn(ctx, node, topic, false, partition)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 
 	a.client.mu.Lock()
@@ -170,7 +164,7 @@ func (a *unaryAppender) lookupTopic(
 	}
 	a.topicCache[topic][partition] = desc
 	a.client.mu.Unlock()
-	return desc, false, nil
+	return desc, nil
 }
 
 func (a *unaryAppender) evictCachedTopic(topic string) {
