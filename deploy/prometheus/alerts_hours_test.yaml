@@ -46,6 +46,25 @@ tests:
     alert_rule_test:
       - {eval_time: 45m, alertname: MultiraftdLeadersUnbalanced, exp_alerts: []}
 
+  - name: LeadersUnbalanced stays silent only while the node with few leaders carries its share of the traffic.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node1:7090"}', values: "48x120"}
+      - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node2:7090"}', values: "8x120"}
+      - {series: 'multiraft_topic_produced_bytes_total{job="multiraftd", instance="node1:7090", topic="a"}', values: "0+60000000x120"}
+      - {series: 'multiraft_topic_consumed_bytes_total{job="multiraftd", instance="node1:7090", topic="a"}', values: "0x120"}
+      - {series: 'multiraft_topic_produced_bytes_total{job="multiraftd", instance="node2:7090", topic="b"}', values: "0x120"}
+      - {series: 'multiraft_topic_consumed_bytes_total{job="multiraftd", instance="node2:7090", topic="b"}', values: "0+60000000x60 3600000000x59"}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: MultiraftdLeadersUnbalanced, exp_alerts: []}
+      - eval_time: 110m
+        alertname: MultiraftdLeadersUnbalanced
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: One node leads 40 more Raft groups than another node
+              description: "The controller normally balances leaders within minutes. It cannot move leadership to a node that is down, draining, low on disk space or lagging. Run mrctl cluster status and mrctl cluster health."
+
   - name: ManyElections ignores a restart of all nodes and fires for flapping leaders.
     interval: 1m
     input_series:
