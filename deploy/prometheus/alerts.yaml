@@ -56,11 +56,7 @@ groups:
 
       - alert: MultiraftdLeadersUnbalanced
         # Few leaders are intended on a node that carries its share of the traffic.
-        expr: >-
-          max(multiraft_replicas_leading) - min(multiraft_replicas_leading) > clamp_min(0.5 * avg(multiraft_replicas_leading), 3)
-          unless max(multiraft_topics_with_leader_preference) > 0
-          unless max(sum by (instance) (rate(multiraft_topic_produced_bytes_total[10m]) + rate(multiraft_topic_consumed_bytes_total[10m])) and on (instance) bottomk(1, multiraft_replicas_leading))
-          > clamp_min(0.8 * avg(sum by (instance) (rate(multiraft_topic_produced_bytes_total[10m]) + rate(multiraft_topic_consumed_bytes_total[10m]))), 65536)
+        expr: max(multiraft_replicas_leading) - min(multiraft_replicas_leading) > clamp_min(0.5 * avg(multiraft_replicas_leading), 3) unless max(multiraft_topics_with_leader_preference) > 0 unless max(sum by (instance) (rate(multiraft_topic_produced_bytes_total[10m]) + rate(multiraft_topic_consumed_bytes_total[10m])) and on (instance) bottomk(1, multiraft_replicas_leading)) > clamp_min(0.8 * avg(sum by (instance) (rate(multiraft_topic_produced_bytes_total[10m]) + rate(multiraft_topic_consumed_bytes_total[10m]))), 65536)
         for: 30m
         labels: {severity: warning}
         annotations:

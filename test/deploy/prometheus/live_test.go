@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
@@ -46,11 +48,25 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
+	port, err := localcluster.FreePorts(3)
+	must(t, err)
+	flags := map[int][]string{}
+	for i := range 3 {
+		flags[i+1] = []string{"--kafka-addr", fmt.Sprint("127.0.0.1:", port+i)}
+	}
+
+	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), NodeFlags: flags})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
+
+	// This client's Metadata requests give data to the panels about Kafka requests.
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(flags[1][1]), kgo.ConsumeTopics("events"),
+		kgo.MetadataMinAge(scrapeInterval), kgo.MetadataMaxAge(scrapeInterval))
+	must(t, err)
+	t.Cleanup(consumer.Close)
+
 	var targets []string
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
