@@ -36,9 +36,13 @@ func TestCopyOmitsUncommittedRecords(t *testing.T) {
 			}
 		}
 
-		if r := f.mustRun("", "copy src dst"); !strings.Contains(r.stderr, "offset 4, where a transaction is open") {
-			t.Errorf("mrctl copy = %+v, want a warning about the open transaction", r)
+		r := f.runScript("copy src dst --timeout 5s")
+		if r.exitCode == 0 || !strings.Contains(r.stderr, "open at offset 4") {
+			t.Errorf("mrctl copy = %+v, want a failure that names the open transaction", r)
 		}
+
+		time.AfterFunc(time.Second, func() { testkit.Must(t, producer.EndTransaction(ctx, kgo.TryAbort)) })
+		f.mustRun("", "copy src dst")
 		if got := f.mustRun("", "consume dst --uncommitted").stdout; got != "committed\n" {
 			t.Errorf("the copy has %q, want only the committed record", got)
 		}

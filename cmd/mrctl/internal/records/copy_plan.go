@@ -2,12 +2,14 @@ package records
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
@@ -104,19 +106,40 @@ func (c *copyOptions) plan(ctx context.Context, cluster *client.Client) (plan co
 		plan.partsWithSchema = findPartsWithSchema(describing, cluster, c.target, c.Stderr)
 	}
 
-	wanted := c.givenRanges
-	if wanted == nil {
-		wanted, err = c.resolvePositions(ctx, cluster, plan.source)
-		if err != nil {
-			return plan, err
+	// The records behind an open transaction cannot be read until it has ended.
+	for atStart := plan.source; ; {
+		plan.ranges, err = c.resolveRanges(ctx, cluster, plan.source, atStart)
+		if !errors.Is(err, errTransactionOpen) || !async.Sleep(describing, transactionPollInterval) {
+			break
 		}
+
+		source, describeErr := cluster.Describe(describing, c.topic, true, partitions...)
+		if describeErr != nil {
+			return plan, errors.Join(err, describeErr)
+		}
+		plan.source = source
 	}
 
-	plan.ranges, err = c.limitToCommitted(wanted, plan.source)
 	if err != nil {
 		return plan, err
 	}
 	return plan, c.checkTarget(&plan)
+}
+
+const transactionPollInterval = 200 * time.Millisecond
+
+var errTransactionOpen = errors.New("a transaction is still open")
+
+// resolveRanges returns the ranges to copy, which end at the high watermarks of atStart at the latest.
+func (c *copyOptions) resolveRanges(
+	ctx context.Context, cluster *client.Client, source, atStart *multiraftv1.DescribeResponse,
+) (wanted []offsetRange, err error) {
+	if wanted = c.givenRanges; wanted == nil {
+		if wanted, err = c.resolvePositions(ctx, cluster, source); err != nil {
+			return nil, err
+		}
+	}
+	return c.limitToCommitted(wanted, source, atStart)
 }
 
 // resolvePositions returns the range from --from to --to in each described partition.
@@ -170,27 +193,28 @@ func (c *copyOptions) resolvePositions(
 	return ranges, err
 }
 
-// limitToCommitted ends each range at its partition's last stable offset, and drops the empty ones.
+// limitToCommitted ends each range at its high watermark in atStart, and drops the empty ones. It fails if an
+// open transaction holds back a part of a range.
 func (c *copyOptions) limitToCommitted(
-	wanted []offsetRange, source *multiraftv1.DescribeResponse,
+	wanted []offsetRange, source, atStart *multiraftv1.DescribeResponse,
 ) (ranges []offsetRange, err error) {
 	for _, r := range wanted {
 		p := source.FindPartition(r.partition)
-		end := p.CommittedEnd()
+		end, last := p.CommittedEnd(), atStart.FindPartition(r.partition).GetHighWatermark()
 		switch {
 		case end < 0 || p.GetLogStart() < 0:
 			return nil, fmt.Errorf("the offsets of %s/%d are unknown; check mrctl cluster health", c.topic, r.partition)
 		case r.from > p.GetHighWatermark():
 			return nil, fmt.Errorf("%s/%d ends at offset %d, before offset %d",
 				c.topic, r.partition, p.GetHighWatermark(), r.from)
-		case end < p.GetHighWatermark() && (r.to > end || r.to == end && c.to.Kind == position.Time):
-			fmt.Fprintf(c.Stderr, "mrctl: warning: the copy of %s/%d ends at offset %d, where a transaction is open\n",
-				c.topic, r.partition, end)
+		case end < last && (r.to > end || r.to == end && c.to.Kind == position.Time):
+			return nil, fmt.Errorf("%w at offset %d of %s/%d; see mrctl txn list, or end the copy there with --to",
+				errTransactionOpen, end, c.topic, r.partition)
 		}
 
 		// A copy into the source itself would move the end with its own records.
 		r.endMayMove = r.to == partitionEnd && source.GetCompacting() && c.topic != c.target
-		r.to = min(r.to, end)
+		r.to = min(r.to, last)
 		if r.from < r.to {
 			ranges = append(ranges, r)
 		}
