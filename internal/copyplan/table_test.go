@@ -51,8 +51,8 @@ var storedAs = map[Kind]string{
 		Topic: replicas_wish awaits_nodes
 		ClusterSettings: rebalancing spreads_topics has_replication_minimum`,
 	Sessions: `coordinator: groupKeySpace memberKeySpace transactionKeySpace offsetCommitTransactionKeySpace
-		pendingOffsetKeySpace
-		Committed: retention_ms
+		pendingOffsetKeySpace resetHistoryKeySpace
+		Committed: retention_ms sender non_member
 		partition: transactionKeySpace
 		partitionState: transactions
 		metadata: consoleSessionKeySpace topicUseKeySpace`,

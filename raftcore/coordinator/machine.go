@@ -84,7 +84,7 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 	if e.Version.Has(raftcore.FeatureRunningReset) {
 		commit := offsetsIn(&c)
 		for _, o := range commit.GetOffsets() {
-			o.Sender = commit.GetSender()
+			o.Sender, o.NonMember = commit.GetSender(), commit.GetNonMember()
 		}
 	}
 

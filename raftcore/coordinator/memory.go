@@ -22,7 +22,12 @@ func offsetMemoryBytes(o *coordinatorv1.Committed) int64 {
 	if o == nil {
 		return 0
 	}
-	return offsetBytes + int64(len(o.GetMetadata()))*9/8
+	bytes := offsetBytes + int64(len(o.GetMetadata()))*9/8
+	if sender := o.GetNonMember(); sender != nil {
+		const senderBytes = 96
+		bytes += senderBytes + int64(len(sender.GetClientId())+len(sender.GetHost()))
+	}
+	return bytes
 }
 
 func pendingMemoryBytes(group string, entries []*coordinatorv1.PendingOffsets_Entry) (bytes int64) {

@@ -17,6 +17,11 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 	}
 
 	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets, Sender: r.sender()}
+	if commit.GetSender() == coordinatorv1.CommitSender_COMMIT_SENDER_NON_MEMBER &&
+		len(*r.KafkaClientID) <= nonMemberIDBytesMax {
+		commit.NonMember = &coordinatorv1.NonMember{ClientId: *r.KafkaClientID, Host: r.Host}
+	}
+
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
 		command.Command = &coordinatorv1.Command_TransactionalCommit{
@@ -44,6 +49,9 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 
 	if r.Producer == nil || !r.isFromNonMember() {
 		if err := c.validateOffsetCommitSender(r); err != nil {
+			return nil, err
+		}
+		if err := c.checkCommitAfterReset(r); err != nil {
 			return nil, err
 		}
 		g = c.serverAssignedGroups[r.Group]

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -27,6 +28,8 @@ const (
 	NonMemberIdleMillis = 10_000
 
 	resetIDsMax = 8
+	// nonMemberIDBytesMax limits the client ID that is stored with a non-member's offsets.
+	nonMemberIDBytesMax = 255
 )
 
 // ResetRequest replaces offsets of a consumer group, which may have members. It requires
@@ -35,8 +38,11 @@ type ResetRequest struct {
 	Group string
 	User  string // the authenticated user, or empty
 	// ID must be unique. A request with the ID of a recent reset succeeds without effect.
-	ID        string
-	Offsets   []*coordinatorv1.Committed
+	ID      string
+	Offsets []*coordinatorv1.Committed
+	// Starts holds the offsets at which members began to read other partitions. Each is stored if its partition
+	// has no offset, because the rejoining member would otherwise start at the end.
+	Starts    []*coordinatorv1.Committed
 	NowMillis int64
 	Reply     func(error)
 }
@@ -50,9 +56,12 @@ func (r *ResetRequest) serveOnCoordinator(c *Coordinator) {
 		return
 	}
 
-	reset := &coordinatorv1.Reset{Id: r.ID, Commit: &coordinatorv1.Commit{Group: r.Group, Offsets: r.Offsets}}
+	offsets, missingStart := c.withStarts(r)
+	reset := &coordinatorv1.Reset{Id: r.ID, Commit: &coordinatorv1.Commit{
+		Group: r.Group, Offsets: offsets, Sender: coordinatorv1.CommitSender_COMMIT_SENDER_RESET,
+	}}
 	reset.Fence, reset.Generation = c.fenceForMembers(r.Group)
-	if err := c.validateReset(r, reset); err != nil {
+	if err := cmp.Or(c.validateReset(r, reset), missingStart); err != nil {
 		r.Refuse(err)
 		return
 	}
@@ -79,7 +88,47 @@ func (c *Coordinator) validateReset(r *ResetRequest, reset *coordinatorv1.Reset)
 	if err := c.checkResetIsSafe(r.Group, r.NowMillis); err != nil {
 		return err
 	}
-	return c.admitOffsets(r.Group, r.User, r.Offsets)
+	return c.admitOffsets(r.Group, r.User, reset.GetCommit().GetOffsets())
+}
+
+// withStarts adds to the offsets of r the start of each assigned partition that would have no offset.
+func (c *Coordinator) withStarts(r *ResetRequest) ([]*coordinatorv1.Committed, error) {
+	hasOffset, starts := map[Partition]bool{}, map[Partition]*coordinatorv1.Committed{}
+	for _, o := range slices.Concat(r.Offsets, c.positions(r.Group, nil)) {
+		hasOffset[partitionOf(o)] = true
+	}
+	for _, o := range r.Starts {
+		starts[partitionOf(o)] = o
+	}
+
+	offsets := slices.Clone(r.Offsets)
+	for _, p := range c.assignedPartitions(r.Group) {
+		_, exists := c.currentTopics().ByID(p.TopicID)
+		switch {
+		case !exists || hasOffset[p]:
+		case starts[p] == nil:
+			return offsets, errResetWithoutStart
+		default:
+			offsets = append(offsets, starts[p])
+		}
+	}
+	return offsets, nil
+}
+
+// assignedPartitions returns the partitions that a consumer group's members hold, sorted.
+func (c *Coordinator) assignedPartitions(group string) (all []Partition) {
+	if g := c.serverAssignedGroups[group]; g != nil {
+		all = slices.AppendSeq(all, maps.Keys(g.partitionOwners))
+	}
+	if g := c.classicGroups[group]; g != nil {
+		for _, m := range g.members {
+			assigned, _ := c.parseAssignment(m.Member) // an assignment in a custom format counts as empty
+			all = append(all, assigned...)
+		}
+	}
+
+	slices.SortFunc(all, comparePartitions)
+	return slices.Compact(all)
 }
 
 // checkResetIsSafe returns an error that wraps ErrUnsafeReset if the removal of the members would not make the

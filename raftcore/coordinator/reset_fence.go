@@ -12,17 +12,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A consumer that a reset has removed can still commit its old position in three ways. The stored fence stops
-// each, also after a leader change:
+// A consumer that a reset has removed can still commit its old position in four ways. The stored fence stops
+// them, also after a leader change:
 //
 //   - It commits without a generation, as aiokafka does. Its client ID may not do that until the group has as
-//     many members as before. No timeout ends this, because a frozen consumer can wake up at any time.
-//   - It rejoins as a new member, but keeps its partitions. Until then too, such a join is refused.
+//     many members as before, or for fenceMillis.
+//   - It rejoins as a new member, but keeps its partitions. Until the members are back, such a join is refused.
 //   - With KIP-848, it rejoins in the background while the application still processes old records, as the Java
 //     client does. The member may not commit until it has fetched offsets.
+//   - It also fetches offsets in the background, as franz-go and aiokafka do. Its commit is refused if it is below
+//     the reset's offset, or for another member's partition. A higher one for its own partition looks like a fast
+//     replay, and is stored; the consumer replays nevertheless, and its next commit corrects the offset.
 
-// fencedIDsMax limits each list of a fence that several resets have added to.
-const fencedIDsMax = 10_000
+const (
+	// fenceMillis is the default max.poll.interval.ms, within which an application finishes the records that it
+	// has polled. A fence without an end would block other clients that have the same default client ID.
+	fenceMillis = 5 * 60_000
+	// fencedIDsMax limits each list of a fence that several resets have added to.
+	fencedIDsMax = 10_000
+)
 
 // fenceForMembers returns the fence for a consumer group's current members, and the group's generation number.
 func (c *Coordinator) fenceForMembers(group string) (fence *coordinatorv1.Fence, generation int32) {
@@ -50,13 +58,12 @@ func (c *Coordinator) fenceForMembers(group string) (fence *coordinatorv1.Fence,
 
 // historyAfterReset returns the history that follows before, which may be nil.
 //
-// The members of an earlier reset may not have rejoined yet, so its fence is kept. An old fence is dropped,
-// which lets an operator lift the fence of members that never return.
+// The members of an earlier reset may not have rejoined yet, so its fence is kept unless it has expired.
 func historyAfterReset(
 	before *coordinatorv1.ResetHistory, r *coordinatorv1.Reset, now int64,
 ) *coordinatorv1.ResetHistory {
 	earlier, added := before.GetFence(), r.GetFence()
-	if now-before.GetFenceTimeMs() > SessionTimeoutMillisMax {
+	if now-before.GetFenceTimeMs() > fenceMillis {
 		earlier = nil
 	}
 
@@ -103,13 +110,58 @@ func (m *StateMachine) isFencedClient(group, clientID string) bool {
 
 // isFencedCommit reports whether r has no generation and may come from a member that a reset has removed.
 func (c *Coordinator) isFencedCommit(r *OffsetCommitRequest) bool {
-	switch {
-	case r.Generation >= 0:
+	switch g := c.stateMachine.groups[r.Group]; {
+	case r.Generation >= 0 || g == nil || r.NowMillis-g.resets.GetFenceTimeMs() > fenceMillis:
 		return false
 	case r.Producer != nil: // a producer has a client ID of its own
 		return c.stateMachine.fenceOf(r.Group).GetAwaitedMembers() > 0 && !c.hasMembers(r.Group)
 	}
 	return r.KafkaClientID != nil && c.stateMachine.isFencedClient(r.Group, *r.KafkaClientID)
+}
+
+// checkCommitAfterReset refuses a member's commit that must be for records from before a reset. It applies to the
+// generations that begin within fenceMillis, because a client can repeat such a commit until its next rebalance.
+// The whole commit fails, because its other offsets are as old.
+func (c *Coordinator) checkCommitAfterReset(r *OffsetCommitRequest) error {
+	g := c.stateMachine.groups[r.Group]
+	if r.Generation < 0 || g == nil || g.resets.GetFenceTimeMs() == 0 ||
+		g.generation.GetTimeMs()-g.resets.GetFenceTimeMs() > fenceMillis {
+		return nil
+	}
+
+	isBeforeReset := func(o *coordinatorv1.Committed) bool {
+		stored := g.offsets[partitionOf(o)]
+		return stored.GetSender() == coordinatorv1.CommitSender_COMMIT_SENDER_RESET &&
+			o.GetOffset() < stored.GetOffset()
+	}
+	isStale := slices.ContainsFunc(r.Offsets, isBeforeReset)
+
+	// A KIP-848 group always checks the owner.
+	if assigned := c.serverAssignedGroups[r.Group]; assigned != nil && isStale {
+		return assigned.members[r.MemberID].staleCommitError()
+	}
+	classic := c.classicGroups[r.Group]
+	if classic != nil && (isStale || c.isForOtherMember(classic, classic.memberByID(r.MemberID), r.Offsets)) {
+		return ErrOldGeneration
+	}
+	return nil
+}
+
+// isForOtherMember reports whether one of the partitions is assigned to another member, and not to the sender.
+func (c *Coordinator) isForOtherMember(
+	g *classicGroup, sender *classicMember, offsets []*coordinatorv1.Committed,
+) bool {
+	// An assignment in a custom format counts as empty.
+	own, _ := c.parseAssignment(sender.Member)
+	foreign := slices.DeleteFunc(slices.Clone(offsets), func(o *coordinatorv1.Committed) bool {
+		return own.has(partitionOf(o))
+	})
+
+	return len(foreign) > 0 && slices.ContainsFunc(g.members, func(m *classicMember) bool {
+		assigned, _ := c.parseAssignment(m.Member)
+		return slices.ContainsFunc(foreign,
+			func(o *coordinatorv1.Committed) bool { return assigned.has(partitionOf(o)) })
+	})
 }
 
 // endFenceIfRejoined follows each change of a consumer group's stored members.

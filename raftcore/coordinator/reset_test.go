@@ -21,10 +21,15 @@ func newResetFixture(t *testing.T) *fixture {
 }
 
 func (r *fixture) beginReset(id string) *error {
+	var starts []*coordinatorv1.Committed
+	for _, p := range r.coordinator.assignedPartitions("g") {
+		starts = append(starts, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex})
+	}
+
 	result := errNoReply
 	r.coordinator.Serve(&ResetRequest{
 		Group: "g", ID: id, NowMillis: r.nowMillis, Reply: func(err error) { result = err },
-		Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: resetOffset}},
+		Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: resetOffset}}, Starts: starts,
 	})
 	return &result
 }
@@ -132,9 +137,62 @@ func TestResetFenceAwaitsAllMembers(t *testing.T) {
 	r.wantError(r.commit(producer, 1, 1, ""), ErrUnknownMember)
 	r.wantError(r.commit(kafkaNonMember("tool"), 1, 1, ""), nil)
 
-	r.nowMillis += SessionTimeoutMillisMax
-	r.wantError(r.reset("third"), nil)
-	r.wantError(r.commit(kafkaNonMember("app"), 1, 1, ""), nil)
+	late := kafkaNonMember("app")
+	late.NowMillis = r.nowMillis + fenceMillis + 1
+	r.wantError(r.commit(late, 1, 1, ""), nil)
+}
+
+// commitOffset commits one offset of topic 1.
+func (r *fixture) commitOffset(member OffsetCommitRequest, partition uint32, offset int64) error {
+	member.Offsets = []*coordinatorv1.Committed{{TopicId: 1, Partition: partition, Offset: offset}}
+	return r.commit(member, 1, 0, "")
+}
+
+func TestResetNeedsStartOfOtherPartitions(t *testing.T) {
+	r := newResetFixture(t)
+	r.joinConsumer("m")
+
+	err := errNoReply
+	r.coordinator.Serve(&ResetRequest{
+		Group: "g", ID: "a", Offsets: []*coordinatorv1.Committed{{TopicId: 1, Partition: 99}},
+		Reply: func(e error) { err = e },
+	})
+	r.wantError(err, errResetWithoutStart)
+	r.wantOffsetAndMembers(0, 1)
+}
+
+func TestRejoinedMemberCannotUndoSkip(t *testing.T) {
+	r := newResetFixture(t)
+	r.joinClassic()
+	r.wantError(r.reset("a"), nil)
+
+	member := r.joinClassic()
+	r.restart()
+	r.wantError(r.commitOffset(member, 0, resetOffset-1), ErrOldGeneration)
+	r.wantOffsetAndMembers(resetOffset, 1)
+
+	// Once it has committed from the new position, the application may seek backward again.
+	r.wantError(r.commitOffset(member, 0, resetOffset+1), nil)
+	r.wantError(r.commitOffset(member, 0, 1), nil)
+}
+
+func TestCommitForOtherMemberIsRecognized(t *testing.T) {
+	r := newResetFixture(t)
+	g := &classicGroup{}
+	for p := range uint32(2) {
+		assigned := []consumerprotocol.Partitions{{Topic: "orders", Partitions: []uint32{p}}}
+		g.members = append(g.members, &classicMember{Member: &coordinatorv1.Member{
+			Id: fmt.Sprint(p), Assignment: consumerprotocol.AppendAssignment(nil, assigned),
+		}})
+	}
+
+	// No member has partition 2, as after a cooperative revocation.
+	for p, want := range []bool{false, true, false} {
+		offsets := []*coordinatorv1.Committed{{TopicId: 1, Partition: uint32(p)}}
+		if got := r.coordinator.isForOtherMember(g, g.members[0], offsets); got != want {
+			t.Errorf("isForOtherMember(partition %d) = %v, want %v", p, got, want)
+		}
+	}
 }
 
 func TestResetRefusesJoinThatKeepsPartitions(t *testing.T) {
@@ -188,11 +246,11 @@ func TestResetMemberCommitsOnlyAfterFetch(t *testing.T) {
 
 			fetch(r, OffsetFetchRequest{KafkaClientID: new("monitor")})
 			r.restart()
-			r.wantError(r.commit(member, 1, 1, ""), ErrStaleEpoch)
+			r.wantError(r.commitOffset(member, 0, resetOffset+1), ErrStaleEpoch)
 
 			catchUp(r, member)
 			r.restart()
-			r.wantError(r.commit(member, 1, 1, ""), nil)
+			r.wantError(r.commitOffset(member, 0, resetOffset+1), nil)
 		})
 	}
 }
@@ -213,11 +271,11 @@ func TestResetTakesEffectOnce(t *testing.T) {
 	r.wantOffsetAndMembers(resetOffset, 0)
 
 	r.wantError(r.reset("b"), nil)
-	r.wantError(r.commit(r.joinClassic(), 1, 1, ""), nil)
+	r.wantError(r.commitOffset(r.joinClassic(), 0, resetOffset+1), nil)
 	r.applyCommands(command)
 	r.restart()
 	r.wantError(r.reset("a"), nil)
-	r.wantOffsetAndMembers(0, 1)
+	r.wantOffsetAndMembers(resetOffset+1, 1)
 }
 
 // A write of the old members that is queued behind the reset must not bring them back.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -157,5 +158,61 @@ func TestResetAndCommitsOfNonMembers(t *testing.T) {
 		if !errors.Is(err, client.ConsumerGroupInUse) || !strings.Contains(err.Error(), "assigns its own partitions") {
 			t.Errorf("ResetOffsets() after a commit of a non-member = %v, want ConsumerGroupInUse with the cause", err)
 		}
+	})
+}
+
+func TestResetKeepsStartOfPartitionWithoutCommit(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		reset := c.fillForReset()
+		consumer := c.kafkaClient(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		testkit.AdvanceClock(t, 10*time.Second)
+
+		// The consumer has fetched this record, but has not committed it.
+		_, err := c.goClient.AppendOnce(c.ctx, "t", 1, client.Record{})
+		must(t, err)
+		must(t, consumer.PollFetches(c.ctx).Err())
+		testkit.AdvanceClock(t, time.Second)
+
+		must(t, c.goClient.ResetOffsets(c.ctx, "readers", reset[0]))
+		g, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
+		must(t, err)
+		if p := g.GetPositions(); len(p) != 2 || p[0].GetCommitted() != 6 || p[1].GetCommitted() != 10 {
+			t.Errorf("the positions after a reset of partition 0 = %v, want 6, and 10 where partition 1 began", p)
+		}
+	})
+}
+
+func TestResetWaitsForIdleNonMemberToStop(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		reset := c.fillForReset()
+		atEnd := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(10)}})
+		consumer := c.kafkaClient(atEnd, kgo.ClientID("app"))
+		c.kafkaClient(atEnd, kgo.ClientID("other"))
+
+		w := c.dialGroupConn(t, "assigning")
+		topic := kmsg.OffsetCommitRequestTopic{
+			Topic: "t", TopicID: w.topicID("t"), Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 10}},
+		}
+		req := kmsg.NewPtrOffsetCommitRequest()
+		req.Group, req.Topics = "assigning", []kmsg.OffsetCommitRequestTopic{topic}
+		resp := mustSendRequest[*kmsg.OffsetCommitResponse](c, consumer, req)
+		must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+
+		testkit.AdvanceClock(t, 15*time.Second)
+		err := c.goClient.ResetOffsets(c.ctx, "assigning", reset...)
+		if !errors.Is(err, client.ConsumerGroupInUse) || !strings.Contains(err.Error(), `"app"`) {
+			t.Errorf("ResetOffsets() while the client fetches = %v, want ConsumerGroupInUse with its ID", err)
+		}
+
+		consumer.Close()
+		testkit.AdvanceClock(t, 11*time.Second)
+		must(t, c.goClient.ResetOffsets(c.ctx, "assigning", reset...))
 	})
 }

@@ -899,7 +899,7 @@ type DescribeConsumerGroupResponse struct {
 	// All partitions that have a committed offset or an assigned member, sorted by topic and
 	// partition.
 	Positions []*ConsumerPosition `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty"`
-	// Why a reset (see CommitOffsetsRequest.reset_id) would be refused now, or empty.
+	// Why a reset (see CommitOffsetsRequest.reset_id) would be refused now. Empty with skip_lag.
 	ResetRefusal string `protobuf:"bytes,6,opt,name=reset_refusal,json=resetRefusal,proto3" json:"reset_refusal,omitempty"`
 	// Human-readable explanations of the lag, with suggested fixes. There is one note per cause,
 	// topic and member.

@@ -49,32 +49,39 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 func (s *ConsumerGroups) describeAsCoordinator(
 	ctx context.Context, h *dispatch.ReplicaHandle, req *multiraftv1.DescribeConsumerGroupRequest,
 ) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	group := req.GetGroup()
-	d, err := callCoordinator(ctx, s.deps, h,
-		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
-			return &coordinator.DescribeGroupRequest{Group: group, NowMillis: time.Now().UnixMilli(), Reply: reply}
-		})
+	d, committed, err := s.queryGroup(ctx, h, req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
 	if d.State == coordinator.Dead {
-		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
-	}
-
-	committed, err := callCoordinator(ctx, s.deps, h,
-		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
-		})
-	if err != nil {
-		return nil, err
+		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", req.GetGroup())
 	}
 
 	resp := describeConsumerGroup(s.deps.Backend, d, committed)
-	resp.ResetRefusal = s.describeResetRefusal(d)
 	if !req.GetSkipLag() {
+		resp.ResetRefusal = s.describeResetRefusal(ctx, d, committed)
 		s.lagMonitor.MeasureConsumerGroups(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
 	}
 	return resp, nil
+}
+
+// queryGroup asks the coordinator h for a consumer group and its offsets.
+func (s *ConsumerGroups) queryGroup(
+	ctx context.Context, h *dispatch.ReplicaHandle, group string,
+) (d coordinator.GroupDescription, committed []*coordinatorv1.Committed, err error) {
+	d, err = callCoordinator(ctx, s.deps, h,
+		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
+			return &coordinator.DescribeGroupRequest{Group: group, NowMillis: time.Now().UnixMilli(), Reply: reply}
+		})
+	if err != nil || d.State == coordinator.Dead {
+		return d, nil, err
+	}
+
+	committed, err = callCoordinator(ctx, s.deps, h,
+		func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+			return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
+		})
+	return d, committed, err
 }
 
 // describeConsumerGroup builds the description of a consumer group, without its lag.

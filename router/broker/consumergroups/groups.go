@@ -240,6 +240,25 @@ func (s *ConsumerGroups) runAtCoordinator(
 	resp any,
 	newRequest func(reply func(error)) coordinator.Request,
 ) error {
+	return s.serveAtCoordinator(ctx, group, req, resp, func(ctx context.Context, h *dispatch.ReplicaHandle) error {
+		return s.sendToCoordinator(ctx, h, newRequest)
+	})
+}
+
+func (s *ConsumerGroups) sendToCoordinator(
+	ctx context.Context, h *dispatch.ReplicaHandle, newRequest func(reply func(error)) coordinator.Request,
+) error {
+	_, err := callCoordinator(ctx, s.deps, h, func(reply func(struct{}, error)) coordinator.Request {
+		return newRequest(func(err error) { reply(struct{}{}, err) })
+	})
+	return err
+}
+
+// serveAtCoordinator calls serve if this node is the consumer group's coordinator, and otherwise forwards req.
+func (s *ConsumerGroups) serveAtCoordinator(
+	ctx context.Context, group string, req proto.Message, resp any,
+	serve func(context.Context, *dispatch.ReplicaHandle) error,
+) error {
 	g, err := s.coordinatorRaftGroup(group)
 	if err != nil {
 		return err
@@ -248,9 +267,7 @@ func (s *ConsumerGroups) runAtCoordinator(
 	type none = struct{}
 	_, err = request.RouteToLeaderAndAudit(ctx, s.deps.Routes, g, req,
 		func(ctx context.Context, h *dispatch.ReplicaHandle) (none, error) {
-			return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
-				return newRequest(func(err error) { reply(none{}, err) })
-			})
+			return none{}, serve(ctx, h)
 		}, func(o request.Origin, n raftcore.NodeID) (none, error) {
 			return none{}, s.deps.Config.RemoteCaller.Call(ctx, n, o, request.ConnLostOutcomeUnknown, req, resp)
 		})

@@ -22,8 +22,9 @@ type Measurement struct {
 	leaderRespondedAtMillis int64
 	// SinceLastFetch is the time since the member's last fetch from any replica. It is negative if
 	// there was no recent fetch.
-	SinceLastFetch time.Duration
-	isThrottled    bool // a quota limits the member's fetches of the partition
+	SinceLastFetch  time.Duration
+	LastFetchOffset int64 // the offset of that fetch
+	isThrottled     bool  // a quota limits the member's fetches of the partition
 	// gainPerSecond is how fast the lag in records shrinks. It is negative if the lag grows.
 	gainPerSecond float64
 	// wasFetchedEarlier remembers a member's fetch for as long as the lag lasts. The replica forgets it.
@@ -39,7 +40,7 @@ func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, nowMillis int64) 
 	if a.Fetched != nil {
 		ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond
 		if st.SinceLastFetch < 0 || ago < st.SinceLastFetch {
-			st.SinceLastFetch = ago
+			st.SinceLastFetch, st.LastFetchOffset = ago, a.GetFetched()
 		}
 	}
 

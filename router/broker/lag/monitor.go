@@ -121,6 +121,22 @@ func (mon *Monitor) MeasureConsumerGroups(
 	return all
 }
 
+// FindFetches asks every live replica of a consumer group's positions about the fetches of their members.
+func (mon *Monitor) FindFetches(ctx context.Context, group *multiraftv1.DescribeConsumerGroupResponse) []*Measurement {
+	all := mon.prepareQueries([]*multiraftv1.DescribeConsumerGroupResponse{group})
+	table, byNode := mon.localNode.Table(), map[raftcore.NodeID][]*Measurement{}
+	for _, st := range all {
+		for _, n := range mon.cluster.ReplicaNodes(table, st.RaftGroup) {
+			if n == mon.localNode.Node() || mon.localNode.Liveness().Alive(n) {
+				byNode[n] = append(byNode[n], st)
+			}
+		}
+	}
+
+	mon.queryNodes(ctx, byNode)
+	return all
+}
+
 // queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A query is
 // repeated if its partition is lagging and the leader has seen no recent fetch from the assigned
 // member. That member may have been redirected to a follower. For a member with an unread partition,

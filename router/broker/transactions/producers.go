@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -84,6 +85,7 @@ func (s *TransactionalProducers) CommitTransactionOffsets(
 						},
 						ProducerTrace: request.SpanFromContext(ctx).At(),
 						Request: &coordinator.OffsetCommitRequest{
+							NowMillis:  time.Now().UnixMilli(),
 							Group:      commit.GetGroup(),
 							User:       access.UserFromContext(ctx),
 							Generation: commit.GetMemberEpoch(),

@@ -24,16 +24,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CommitSender tells apart the commits that the removal of members cannot stop.
+// CommitSender tells apart the commits that matter to a reset.
 type CommitSender int32
 
 const (
-	// A member, a reset, or a non-member that uses the gRPC API outside a transaction.
+	// A member, or a non-member that uses the gRPC API outside a transaction.
 	CommitSender_COMMIT_SENDER_UNSPECIFIED CommitSender = 0
 	// A Kafka client that is not a member: a tool, or a consumer that assigns its own partitions.
 	CommitSender_COMMIT_SENDER_NON_MEMBER CommitSender = 1
 	// A transactional producer that did not name a member.
 	CommitSender_COMMIT_SENDER_NON_MEMBER_PRODUCER CommitSender = 2
+	// A reset.
+	CommitSender_COMMIT_SENDER_RESET CommitSender = 3
 )
 
 // Enum value maps for CommitSender.
@@ -42,11 +44,13 @@ var (
 		0: "COMMIT_SENDER_UNSPECIFIED",
 		1: "COMMIT_SENDER_NON_MEMBER",
 		2: "COMMIT_SENDER_NON_MEMBER_PRODUCER",
+		3: "COMMIT_SENDER_RESET",
 	}
 	CommitSender_value = map[string]int32{
 		"COMMIT_SENDER_UNSPECIFIED":         0,
 		"COMMIT_SENDER_NON_MEMBER":          1,
 		"COMMIT_SENDER_NON_MEMBER_PRODUCER": 2,
+		"COMMIT_SENDER_RESET":               3,
 	}
 )
 
@@ -817,7 +821,9 @@ type Commit struct {
 	// One offset per partition.
 	Offsets []*Committed `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	// The kind of client that sent the commit. Ignored below version 12.
-	Sender        CommitSender `protobuf:"varint,3,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
+	Sender CommitSender `protobuf:"varint,3,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
+	// The client, if sender is COMMIT_SENDER_NON_MEMBER. Ignored below version 12.
+	NonMember     *NonMember `protobuf:"bytes,4,opt,name=non_member,json=nonMember,proto3" json:"non_member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -873,6 +879,68 @@ func (x *Commit) GetSender() CommitSender {
 	return CommitSender_COMMIT_SENDER_UNSPECIFIED
 }
 
+func (x *Commit) GetNonMember() *NonMember {
+	if x != nil {
+		return x.NonMember
+	}
+	return nil
+}
+
+// NonMember identifies a Kafka client that is not a member, as its fetches do.
+type NonMember struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Client ID.
+	ClientId string `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// IP address.
+	Host          string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NonMember) Reset() {
+	*x = NonMember{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NonMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NonMember) ProtoMessage() {}
+
+func (x *NonMember) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NonMember.ProtoReflect.Descriptor instead.
+func (*NonMember) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *NonMember) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *NonMember) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 // Committed is a consumer group's committed offset in one partition. Stored in the state machine.
 type Committed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -893,14 +961,16 @@ type Committed struct {
 	// Retention that the client requested for this offset, in milliseconds, or 0. Since version 12.
 	RetentionMs int64 `protobuf:"varint,8,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	// Commit.sender. Set by the state machine since version 12.
-	Sender        CommitSender `protobuf:"varint,9,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
+	Sender CommitSender `protobuf:"varint,9,opt,name=sender,proto3,enum=multiraft.coordinator.v1.CommitSender" json:"sender,omitempty"`
+	// Commit.non_member. Set by the state machine since version 12.
+	NonMember     *NonMember `protobuf:"bytes,10,opt,name=non_member,json=nonMember,proto3" json:"non_member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +982,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +995,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Committed) GetTopicId() uint64 {
@@ -991,6 +1061,13 @@ func (x *Committed) GetSender() CommitSender {
 	return CommitSender_COMMIT_SENDER_UNSPECIFIED
 }
 
+func (x *Committed) GetNonMember() *NonMember {
+	if x != nil {
+		return x.NonMember
+	}
+	return nil
+}
+
 // Generation is a consumer group's membership between two rebalances. Stored in the state machine.
 type Generation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1024,7 +1101,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1113,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1126,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Generation) GetGroup() string {
@@ -1157,7 +1234,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1246,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1259,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetId() string {
@@ -1261,7 +1338,7 @@ type Protocol struct {
 
 func (x *Protocol) Reset() {
 	*x = Protocol{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1350,7 @@ func (x *Protocol) String() string {
 func (*Protocol) ProtoMessage() {}
 
 func (x *Protocol) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1363,7 @@ func (x *Protocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocol.ProtoReflect.Descriptor instead.
 func (*Protocol) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Protocol) GetName() string {
@@ -1318,7 +1395,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1407,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1420,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Forget) GetGroup() string {
@@ -1385,7 +1462,7 @@ type Consumers struct {
 
 func (x *Consumers) Reset() {
 	*x = Consumers{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1474,7 @@ func (x *Consumers) String() string {
 func (*Consumers) ProtoMessage() {}
 
 func (x *Consumers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1487,7 @@ func (x *Consumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumers.ProtoReflect.Descriptor instead.
 func (*Consumers) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Consumers) GetGeneration() *Generation {
@@ -1486,7 +1563,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1575,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[16]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1588,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Consumer) GetId() string {
@@ -1639,7 +1716,7 @@ type Classic struct {
 
 func (x *Classic) Reset() {
 	*x = Classic{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1728,7 @@ func (x *Classic) String() string {
 func (*Classic) ProtoMessage() {}
 
 func (x *Classic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[17]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1741,7 @@ func (x *Classic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Classic.ProtoReflect.Descriptor instead.
 func (*Classic) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Classic) GetSessionMs() int64 {
@@ -1697,7 +1774,7 @@ type Assigned struct {
 
 func (x *Assigned) Reset() {
 	*x = Assigned{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1786,7 @@ func (x *Assigned) String() string {
 func (*Assigned) ProtoMessage() {}
 
 func (x *Assigned) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[18]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1799,7 @@ func (x *Assigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assigned.ProtoReflect.Descriptor instead.
 func (*Assigned) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Assigned) GetTopicId() uint64 {
@@ -1759,7 +1836,7 @@ type Uptime_Period struct {
 
 func (x *Uptime_Period) Reset() {
 	*x = Uptime_Period{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[20]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1848,7 @@ func (x *Uptime_Period) String() string {
 func (*Uptime_Period) ProtoMessage() {}
 
 func (x *Uptime_Period) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[20]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1891,7 @@ type CopiedCommit_Entry struct {
 
 func (x *CopiedCommit_Entry) Reset() {
 	*x = CopiedCommit_Entry{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1903,7 @@ func (x *CopiedCommit_Entry) String() string {
 func (*CopiedCommit_Entry) ProtoMessage() {}
 
 func (x *CopiedCommit_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[21]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1946,7 @@ type PendingOffsets_Entry struct {
 
 func (x *PendingOffsets_Entry) Reset() {
 	*x = PendingOffsets_Entry{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +1958,7 @@ func (x *PendingOffsets_Entry) String() string {
 func (*PendingOffsets_Entry) ProtoMessage() {}
 
 func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[22]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,11 +2056,16 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\x05Entry\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12;\n" +
-	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"\x9d\x01\n" +
+	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"\xe1\x01\n" +
 	"\x06Commit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12=\n" +
 	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\x12>\n" +
-	"\x06sender\x18\x03 \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\"\xaf\x02\n" +
+	"\x06sender\x18\x03 \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\x12B\n" +
+	"\n" +
+	"non_member\x18\x04 \x01(\v2#.multiraft.coordinator.v1.NonMemberR\tnonMember\"<\n" +
+	"\tNonMember\x12\x1b\n" +
+	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\"\xf3\x02\n" +
 	"\tCommitted\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
@@ -1993,7 +2075,10 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06copied\x18\a \x01(\bR\x06copied\x12!\n" +
 	"\fretention_ms\x18\b \x01(\x03R\vretentionMs\x12>\n" +
-	"\x06sender\x18\t \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\"\xd6\x02\n" +
+	"\x06sender\x18\t \x01(\x0e2&.multiraft.coordinator.v1.CommitSenderR\x06sender\x12B\n" +
+	"\n" +
+	"non_member\x18\n" +
+	" \x01(\v2#.multiraft.coordinator.v1.NonMemberR\tnonMember\"\xd6\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
@@ -2064,11 +2149,12 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05since\x18\x03 \x03(\x05R\x05since*r\n" +
+	"\x05since\x18\x03 \x03(\x05R\x05since*\x8b\x01\n" +
 	"\fCommitSender\x12\x1d\n" +
 	"\x19COMMIT_SENDER_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18COMMIT_SENDER_NON_MEMBER\x10\x01\x12%\n" +
-	"!COMMIT_SENDER_NON_MEMBER_PRODUCER\x10\x02BOZMgithub.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1;coordinatorv1b\x06proto3"
+	"!COMMIT_SENDER_NON_MEMBER_PRODUCER\x10\x02\x12\x17\n" +
+	"\x13COMMIT_SENDER_RESET\x10\x03BOZMgithub.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1;coordinatorv1b\x06proto3"
 
 var (
 	file_multiraft_coordinator_v1_coordinator_proto_rawDescOnce sync.Once
@@ -2083,7 +2169,7 @@ func file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_coordinator_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_multiraft_coordinator_v1_coordinator_proto_goTypes = []any{
 	(CommitSender)(0),            // 0: multiraft.coordinator.v1.CommitSender
 	(*Command)(nil),              // 1: multiraft.coordinator.v1.Command
@@ -2096,32 +2182,33 @@ var file_multiraft_coordinator_v1_coordinator_proto_goTypes = []any{
 	(*TransactionalCommit)(nil),  // 8: multiraft.coordinator.v1.TransactionalCommit
 	(*PendingOffsets)(nil),       // 9: multiraft.coordinator.v1.PendingOffsets
 	(*Commit)(nil),               // 10: multiraft.coordinator.v1.Commit
-	(*Committed)(nil),            // 11: multiraft.coordinator.v1.Committed
-	(*Generation)(nil),           // 12: multiraft.coordinator.v1.Generation
-	(*Member)(nil),               // 13: multiraft.coordinator.v1.Member
-	(*Protocol)(nil),             // 14: multiraft.coordinator.v1.Protocol
-	(*Forget)(nil),               // 15: multiraft.coordinator.v1.Forget
-	(*Consumers)(nil),            // 16: multiraft.coordinator.v1.Consumers
-	(*Consumer)(nil),             // 17: multiraft.coordinator.v1.Consumer
-	(*Classic)(nil),              // 18: multiraft.coordinator.v1.Classic
-	(*Assigned)(nil),             // 19: multiraft.coordinator.v1.Assigned
-	nil,                          // 20: multiraft.coordinator.v1.TopicStarts.PartitionsEntry
-	(*Uptime_Period)(nil),        // 21: multiraft.coordinator.v1.Uptime.Period
-	(*CopiedCommit_Entry)(nil),   // 22: multiraft.coordinator.v1.CopiedCommit.Entry
-	(*PendingOffsets_Entry)(nil), // 23: multiraft.coordinator.v1.PendingOffsets.Entry
-	(*TransactionCommand)(nil),   // 24: multiraft.coordinator.v1.TransactionCommand
-	(*RecoverTransactions)(nil),  // 25: multiraft.coordinator.v1.RecoverTransactions
-	(*ParticipantCommand)(nil),   // 26: multiraft.coordinator.v1.ParticipantCommand
-	(*ProducerIdentity)(nil),     // 27: multiraft.coordinator.v1.ProducerIdentity
+	(*NonMember)(nil),            // 11: multiraft.coordinator.v1.NonMember
+	(*Committed)(nil),            // 12: multiraft.coordinator.v1.Committed
+	(*Generation)(nil),           // 13: multiraft.coordinator.v1.Generation
+	(*Member)(nil),               // 14: multiraft.coordinator.v1.Member
+	(*Protocol)(nil),             // 15: multiraft.coordinator.v1.Protocol
+	(*Forget)(nil),               // 16: multiraft.coordinator.v1.Forget
+	(*Consumers)(nil),            // 17: multiraft.coordinator.v1.Consumers
+	(*Consumer)(nil),             // 18: multiraft.coordinator.v1.Consumer
+	(*Classic)(nil),              // 19: multiraft.coordinator.v1.Classic
+	(*Assigned)(nil),             // 20: multiraft.coordinator.v1.Assigned
+	nil,                          // 21: multiraft.coordinator.v1.TopicStarts.PartitionsEntry
+	(*Uptime_Period)(nil),        // 22: multiraft.coordinator.v1.Uptime.Period
+	(*CopiedCommit_Entry)(nil),   // 23: multiraft.coordinator.v1.CopiedCommit.Entry
+	(*PendingOffsets_Entry)(nil), // 24: multiraft.coordinator.v1.PendingOffsets.Entry
+	(*TransactionCommand)(nil),   // 25: multiraft.coordinator.v1.TransactionCommand
+	(*RecoverTransactions)(nil),  // 26: multiraft.coordinator.v1.RecoverTransactions
+	(*ParticipantCommand)(nil),   // 27: multiraft.coordinator.v1.ParticipantCommand
+	(*ProducerIdentity)(nil),     // 28: multiraft.coordinator.v1.ProducerIdentity
 }
 var file_multiraft_coordinator_v1_coordinator_proto_depIdxs = []int32{
 	10, // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
-	12, // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
-	15, // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
-	16, // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
-	24, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
-	25, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
-	26, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
+	13, // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
+	16, // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
+	17, // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
+	25, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
+	26, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
+	27, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
 	8,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
 	7,  // 8: multiraft.coordinator.v1.Command.copied_commit:type_name -> multiraft.coordinator.v1.CopiedCommit
 	6,  // 9: multiraft.coordinator.v1.Command.uptime:type_name -> multiraft.coordinator.v1.Uptime
@@ -2130,32 +2217,34 @@ var file_multiraft_coordinator_v1_coordinator_proto_depIdxs = []int32{
 	10, // 12: multiraft.coordinator.v1.Reset.commit:type_name -> multiraft.coordinator.v1.Commit
 	3,  // 13: multiraft.coordinator.v1.Reset.fence:type_name -> multiraft.coordinator.v1.Fence
 	3,  // 14: multiraft.coordinator.v1.ResetHistory.fence:type_name -> multiraft.coordinator.v1.Fence
-	20, // 15: multiraft.coordinator.v1.TopicStarts.partitions:type_name -> multiraft.coordinator.v1.TopicStarts.PartitionsEntry
-	21, // 16: multiraft.coordinator.v1.Uptime.periods:type_name -> multiraft.coordinator.v1.Uptime.Period
-	22, // 17: multiraft.coordinator.v1.CopiedCommit.entries:type_name -> multiraft.coordinator.v1.CopiedCommit.Entry
-	27, // 18: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
+	21, // 15: multiraft.coordinator.v1.TopicStarts.partitions:type_name -> multiraft.coordinator.v1.TopicStarts.PartitionsEntry
+	22, // 16: multiraft.coordinator.v1.Uptime.periods:type_name -> multiraft.coordinator.v1.Uptime.Period
+	23, // 17: multiraft.coordinator.v1.CopiedCommit.entries:type_name -> multiraft.coordinator.v1.CopiedCommit.Entry
+	28, // 18: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
 	10, // 19: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
-	23, // 20: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
-	11, // 21: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
+	24, // 20: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
+	12, // 21: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
 	0,  // 22: multiraft.coordinator.v1.Commit.sender:type_name -> multiraft.coordinator.v1.CommitSender
-	0,  // 23: multiraft.coordinator.v1.Committed.sender:type_name -> multiraft.coordinator.v1.CommitSender
-	13, // 24: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
-	14, // 25: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	11, // 26: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
-	12, // 27: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
-	17, // 28: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
-	19, // 29: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
-	19, // 30: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
-	19, // 31: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
-	18, // 32: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
-	14, // 33: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	11, // 34: multiraft.coordinator.v1.CopiedCommit.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
-	11, // 35: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	11, // 23: multiraft.coordinator.v1.Commit.non_member:type_name -> multiraft.coordinator.v1.NonMember
+	0,  // 24: multiraft.coordinator.v1.Committed.sender:type_name -> multiraft.coordinator.v1.CommitSender
+	11, // 25: multiraft.coordinator.v1.Committed.non_member:type_name -> multiraft.coordinator.v1.NonMember
+	14, // 26: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
+	15, // 27: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	12, // 28: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
+	13, // 29: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
+	18, // 30: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
+	20, // 31: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
+	20, // 32: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
+	20, // 33: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
+	19, // 34: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
+	15, // 35: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	12, // 36: multiraft.coordinator.v1.CopiedCommit.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	12, // 37: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_coordinator_v1_coordinator_proto_init() }
@@ -2183,7 +2272,7 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_coordinator_v1_coordinator_proto_rawDesc), len(file_multiraft_coordinator_v1_coordinator_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

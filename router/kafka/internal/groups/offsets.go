@@ -3,6 +3,7 @@ package groups
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
+	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
 // These request versions change the format of OffsetCommit and OffsetFetch.
@@ -60,6 +62,8 @@ func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 		MemberID:      handler.ValidUTF8(req.MemberID),
 		InstanceID:    handler.StringOrEmpty(req.InstanceID),
 		KafkaClientID: &clientID,
+		Host:          guard.ClientHost(ctx),
+		NowMillis:     time.Now().UnixMilli(),
 	}
 
 	resp := kmsg.NewPtrOffsetCommitResponse()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -210,6 +211,7 @@ func (h *Handler) CommitOffsets(
 			Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		},
 		Request: &coordinator.OffsetCommitRequest{
+			NowMillis:  time.Now().UnixMilli(),
 			Group:      req.Group,
 			User:       access.UserFromContext(ctx),
 			Generation: req.Generation,
