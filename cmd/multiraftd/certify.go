@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -110,7 +111,7 @@ func (m *installedNode) listNodes(ctx context.Context) (nodes []*multiraftv1.Nod
 }
 
 func readCertPool(file string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(file)
+	text, err := usertext.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

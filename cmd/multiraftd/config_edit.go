@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -17,7 +18,7 @@ import (
 type configFileLines []string
 
 func readConfigFileLines(name string) (configFileLines, error) {
-	text, err := os.ReadFile(name)
+	text, err := usertext.ReadFile(name)
 	return strings.Split(strings.TrimSuffix(string(text), "\n"), "\n"), err
 }
 

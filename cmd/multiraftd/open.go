@@ -198,7 +198,7 @@ func (m *installedNode) addCert(join *joinFile, ca *issue.Authority, nodeID uint
 	}
 
 	join.NodeCertPEM, join.NodeKeyPEM = pair.Cert, pair.Key
-	join.CACertPEM, err = os.ReadFile(m.pathInConfigDir("ca", "ca.crt"))
+	join.CACertPEM, err = usertext.ReadFile(m.pathInConfigDir("ca", "ca.crt"))
 	return err
 }
 

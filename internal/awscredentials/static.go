@@ -91,10 +91,7 @@ func (s Static) load() (Keys, error) {
 		return Keys{}, ErrNotSet
 	}
 
-	b, err := os.ReadFile(s.File)
-	if err == nil {
-		b, err = usertext.Decode(b)
-	}
+	b, err := usertext.ReadFile(s.File)
 	if err != nil {
 		return Keys{}, fmt.Errorf("%w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
@@ -124,7 +121,12 @@ func parseCredentialsFile(content, profile string) (keys Keys) {
 			continue
 		}
 
-		value = strings.TrimSpace(value)
+		// No key contains a character that starts a comment.
+		if comment := strings.IndexAny(value, "#;"); comment >= 0 {
+			value = value[:comment]
+		}
+
+		value = usertext.TrimToken(value)
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "aws_access_key_id":
 			keys.AccessKeyID = value

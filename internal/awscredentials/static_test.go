@@ -10,7 +10,8 @@ import (
 func TestStaticLoadsKeysOrFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	text := "# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\n" +
-		"AWS_ACCESS_KEY_ID=other\naws_secret_access_key = s\naws_session_token = t\ncredential_process = /bin/false x\n"
+		"AWS_ACCESS_KEY_ID=other\naws_secret_access_key = \"s\" # old\naws_session_token = t ; new\n" +
+		"credential_process = /bin/false x\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

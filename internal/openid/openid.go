@@ -11,9 +11,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const (
@@ -41,7 +42,7 @@ func NewHTTPClient(caFile string) (*http.Client, error) {
 		return client, nil
 	}
 
-	pem, err := os.ReadFile(caFile)
+	pem, err := usertext.ReadFile(caFile)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"os"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
@@ -18,6 +20,19 @@ func NewReader(r io.Reader) io.Reader {
 
 // Decode is NewReader for a whole file.
 func Decode(file []byte) ([]byte, error) { return io.ReadAll(NewReader(bytes.NewReader(file))) }
+
+// ReadFile is os.ReadFile for a text file that a user supplies. It applies Decode.
+func ReadFile(path string) ([]byte, error) {
+	file, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return Decode(file)
+}
+
+// TrimToken removes the white space and the quotes that tools print around a key or a token. It does
+// not suit a password, which can contain both.
+func TrimToken(text string) string { return strings.Trim(strings.TrimSpace(text), `"'`) }
 
 // DecodeStrict is like Decode, but returns only valid UTF-8. It does not guess another encoding,
 // and names the likely one in the error.

@@ -200,7 +200,7 @@ func readToken(path string) (string, error) {
 		return "", err
 	}
 
-	token := strings.TrimSpace(string(data))
+	token := usertext.TrimToken(string(data))
 	if !bearerToken.MatchString(token) {
 		return "", errors.New("the content is not a bearer token; save only the access token in the file")
 	}

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const formatAdvice = "the format is not supported; use unencrypted PEM, which `openssl pkey` makes from an " +
@@ -120,6 +122,9 @@ func (s settings) readCertificates(keys ...string) (string, []byte, error) {
 			return key, data, nil
 		}
 
+		if data, err = usertext.Decode(data); err != nil {
+			return key, nil, fmt.Errorf("read the file in %s: %w", key, err)
+		}
 		value = string(data)
 	}
 

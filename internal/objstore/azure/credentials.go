@@ -19,6 +19,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 const (
@@ -93,12 +95,12 @@ func (s *clientSource) renewalError() error {
 }
 
 func (s *clientSource) useFile(path string) error {
-	content, err := os.ReadFile(path)
+	content, err := usertext.ReadFile(path)
 	if err != nil {
 		return err
 	}
 
-	switch secret := strings.TrimSpace(string(content)); {
+	switch secret := usertext.TrimToken(string(content)); {
 	case secret == "":
 		return fmt.Errorf("%s is empty, but must hold an account key or a SAS token", path)
 	case secret == s.secret:

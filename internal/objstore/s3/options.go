@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
+
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // storageClassBytesMin is the size from which an object gets Config.StorageClass. The classes for
@@ -66,7 +67,7 @@ func withCAFile(transport *http.Transport, file string) (*http.Transport, error)
 		return transport, nil
 	}
 
-	pem, err := os.ReadFile(file)
+	pem, err := usertext.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read the object store's CA (--s3-ca or AWS_CA_BUNDLE): %w", err)
 	}

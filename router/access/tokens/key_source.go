@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/openid"
 	"github.com/multiraftd/multiraftd/internal/usertext"
@@ -22,7 +21,7 @@ func (c Config) loadKeys(ctx context.Context) (*keySet, error) {
 		return nil, err
 	}
 
-	text, err := io.ReadAll(io.LimitReader(from, keySetBytesMax+1))
+	text, err := io.ReadAll(io.LimitReader(usertext.NewReader(from), keySetBytesMax+1))
 	if err := errors.Join(err, from.Close()); err != nil {
 		return nil, err
 	}
@@ -69,14 +68,11 @@ func (c Config) newKeyRequest(ctx context.Context) (*http.Client, *http.Request,
 		return client, req, err
 	}
 
-	token, err := os.ReadFile(c.KeysTokenFile)
-	if err == nil {
-		token, err = usertext.Decode(token)
-	}
+	token, err := usertext.ReadFile(c.KeysTokenFile)
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot read %s: %w", c.setting("keys-token-file"), err)
 	}
 
-	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
+	req.Header.Set("Authorization", "Bearer "+usertext.TrimToken(string(token)))
 	return client, req, nil
 }

@@ -162,6 +162,9 @@ func TestLoadKeysFromURL(t *testing.T) {
 		fails  string
 	}{
 		"a set": {func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(right) }, ""},
+		"a set with a byte order mark": {func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(append([]byte("\ufeff"), right...))
+		}, ""},
 		"a set that is too big": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(append(right, make([]byte, keySetBytesMax)...))
 		}, "larger than"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 )
 
 // rackOptions holds the flags of "mrctl kubernetes rack".
@@ -64,7 +65,7 @@ func (r rackOptions) writeConfig(ctx context.Context, api *apiClient, machine st
 
 	config := fmt.Appendf(nil, "rack: %s\n", quoted)
 	if r.basePath != "" {
-		base, err := os.ReadFile(r.basePath)
+		base, err := usertext.ReadFile(r.basePath)
 		if err != nil {
 			return err
 		}

@@ -11,13 +11,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -103,7 +103,7 @@ func (g *secretGenerator) run(ctx context.Context, now time.Time) (err error) {
 	case g.caSecret != "":
 		caCert, err = g.updateCertificates(ctx, now)
 	case g.caPath != "":
-		caCert, err = os.ReadFile(g.caPath)
+		caCert, err = usertext.ReadFile(g.caPath)
 	}
 	if err != nil || g.caConfigMap == "" {
 		return err
