@@ -28,6 +28,7 @@ func TestConsumeFiltersRecords(t *testing.T) {
 		{`.value.at | startswith("00:00:02")`, "", 0, "1\n3\n", "did not apply to 2 records"},
 		{`.headers.h == "v"`, "--max 2", 0, "2\n3\n", ""},
 		{`.key == "b"`, "--max 1 --follow", 0, "2\n", ""},
+		{`.key == 1`, "", 1, "", "comparison .key == 1 fits no record"},
 		{`.at == 1`, "", 2, "", `position 1: a record has no field "at"`},
 		{`.key`, "--group g", 2, "", "--group and --filter"},
 		{`.value.at`, "--registry " + refusing.URL, 1, "", "offset 0: cannot decode"},

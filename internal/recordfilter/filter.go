@@ -22,8 +22,10 @@ var ErrTooSlow = fmt.Errorf("the filter needs more than %v for one record", reco
 
 // Filter is a compiled condition. It is safe for concurrent use.
 type Filter struct {
-	code *gojq.Code
-	uses map[string]bool // the fields of a record that the filter can reach
+	code        *gojq.Code
+	uses        map[string]bool // the fields of a record that the filter can reach
+	paths       paths
+	comparisons []*comparison
 }
 
 // UsesKey reports whether the filter reads the key, which is otherwise not worth decoding.
@@ -31,6 +33,18 @@ func (f *Filter) UsesKey() bool { return f.uses[keyField] }
 
 // UsesValue is like UsesKey for the value.
 func (f *Filter) UsesValue() bool { return f.uses[valueField] }
+
+// CheckTypes returns an error if a comparison has had different types on its two sides in all records so
+// far, so that its result did not depend on their values. Call it after the last record: a single record
+// proves nothing, because a field can have several types.
+func (f *Filter) CheckTypes() error {
+	for _, c := range f.comparisons {
+		if mismatch := c.history.mismatch.Load(); mismatch != nil && !c.history.hasFit.Load() {
+			return errors.New(usertext.Printable((*mismatch).Error()))
+		}
+	}
+	return nil
+}
 
 // Match reports whether the filter has a result for r that is neither false nor null.
 //

@@ -54,17 +54,19 @@ func Parse(text string) (*Filter, error) {
 		return nil, errorAt(text, 0, err.Error())
 	}
 
-	s := &subset{text: text, uses: map[string]bool{}}
+	s := &subset{
+		text: text, uses: map[string]bool{}, histories: map[string]*history{}, constants: map[string]moment{},
+		paths: paths{names: map[string]bool{}, after: map[string][]string{}, enums: map[string]*lastEnum{}},
+	}
 	if s.checkQuery(query, true); s.err != nil {
 		return nil, s.err
 	}
 
-	code, err := gojq.Compile(query, gojq.WithFunction(testFunction, 1, 1, s.patterns.test),
-		gojq.WithFunction(orderFunction, 2, 2, compareOperands))
+	code, err := gojq.Compile(query, append(s.functions, gojq.WithFunction(testFunction, 1, 1, s.patterns.test))...)
 	if err != nil {
 		return nil, errorAt(text, 0, err.Error())
 	}
-	return &Filter{code: code, uses: s.uses}, nil
+	return &Filter{code: code, uses: s.uses, paths: s.paths, comparisons: s.comparisons}, nil
 }
 
 func replaceOutsideStrings(text string, replacer *strings.Replacer) string {

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
+	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -26,7 +29,7 @@ type Record struct {
 	recordbatch.Record
 	Partition uint32
 	Offset    int64
-	// DecodedKey and DecodedValue hold the JSON of a key or value with a schema, or nil.
+	// DecodedKey and DecodedValue hold the result of DecodeValues for data with a schema, or nil.
 	DecodedKey, DecodedValue []byte
 }
 
@@ -34,11 +37,7 @@ type Record struct {
 func (r *Record) toInput(uses map[string]bool) (input map[string]any, err error) {
 	input = map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.TimestampMillis)}
 	if uses[headersField] {
-		headers := make(map[string]any, len(r.Headers))
-		for _, h := range r.Headers {
-			headers[h.Key] = textOrNull(h.Value)
-		}
-		input[headersField] = headers
+		input[headersField] = r.headers()
 	}
 
 	if uses[keyField] {
@@ -50,6 +49,44 @@ func (r *Record) toInput(uses map[string]bool) (input map[string]any, err error)
 		input[valueField], err = parseData(valueField, r.Value, r.DecodedValue)
 	}
 	return input, err
+}
+
+func (r *Record) headers() map[string]any {
+	headers := make(map[string]any, len(r.Headers))
+	for _, h := range r.Headers {
+		headers[h.Key] = textOrNull(h.Value)
+	}
+	return headers
+}
+
+// WriteJSON writes the object on which a filter runs as one line, so that the filter also works in jq.
+// That object can lose bytes, so the field "stored" adds the line of recordtext.WriteJSON.
+func (r *Record) WriteJSON(w io.Writer) error {
+	var stored bytes.Buffer
+	if err := recordtext.WriteJSON(&stored, r.Partition, &r.Record); err != nil {
+		return err
+	}
+
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false) // the output is not embedded in HTML
+	return encoder.Encode(struct {
+		Partition uint32          `json:"partition"`
+		Offset    int64           `json:"offset"`
+		Timestamp int64           `json:"timestamp"`
+		Key       any             `json:"key"`
+		Value     any             `json:"value"`
+		Headers   map[string]any  `json:"headers"`
+		Stored    json.RawMessage `json:"stored"`
+	}{r.Partition, r.Offset, r.TimestampMillis, rawData(r.Key, r.DecodedKey), rawData(r.Value, r.DecodedValue),
+		r.headers(), stored.Bytes()})
+}
+
+// rawData is like parseData, but leaves JSON unparsed.
+func rawData(stored, decoded []byte) any {
+	if text, isJSON := jsonText(stored, decoded); isJSON && json.Valid(text) {
+		return json.RawMessage(bytes.ToValidUTF8(text, []byte(string(utf8.RuneError))))
+	}
+	return textOrNull(stored)
 }
 
 func textOrNull(data []byte) any {

@@ -36,6 +36,11 @@ type subset struct {
 	uses        map[string]bool
 	patterns    patterns
 	conversions int
+	paths       paths
+	comparisons []*comparison
+	histories   map[string]*history // by the text of the operand
+	constants   map[string]moment
+	functions   []gojq.CompilerOption
 	err         error
 }
 
@@ -77,12 +82,19 @@ func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
 		s.fail(regexp.QuoteMeta(q.Op.String()), "a filter cannot use the operator %v", q.Op)
 	default:
 		s.checkMistakes(q, isRecord)
+
+		// The checks rewrite the operands.
+		text, operand := q.String(), q.Left.String()
+		if isConstantQuery(q.Left) {
+			operand = q.Right.String()
+		}
+
 		left, right := s.checkQuery(q.Left, isRecord), s.checkQuery(q.Right, isRecord)
 		if left || right {
 			s.useAllFields()
 		}
-		if slices.Contains(orderOperators, q.Op) {
-			replaceOrder(q)
+		if slices.Contains(comparisonOperators, q.Op) {
+			s.replaceComparison(q, text, operand)
 		}
 		return left || right
 	}
@@ -99,6 +111,7 @@ func (s *subset) checkTerm(t *gojq.Term, isRecord bool) bool {
 	switch t.Type {
 	case gojq.TermTypeIdentity:
 	case gojq.TermTypeRecurse:
+		s.paths.readsAll, s.paths.last = true, anyName
 		s.useAllFields()
 		isRecord = false
 	case gojq.TermTypeIndex:
@@ -112,6 +125,8 @@ func (s *subset) checkTerm(t *gojq.Term, isRecord bool) bool {
 		if !isConstant(t) {
 			s.fail(`[{@]|(^|[^\w.\]])\[|\b(if|try|reduce|foreach|label|break)\b`,
 				"a filter cannot build values or use control flow, as in %.40s", t)
+		} else if t.Type == gojq.TermTypeString {
+			s.constants[t.Str.Str] = parseMoment(t.Str.Str)
 		}
 		isRecord = false
 	}
@@ -120,6 +135,7 @@ func (s *subset) checkTerm(t *gojq.Term, isRecord bool) bool {
 		if suffix.Index != nil {
 			s.checkIndex(suffix.Index, isRecord)
 		}
+		s.paths.readsAll = s.paths.readsAll || suffix.Iter
 		if suffix.Iter && isRecord {
 			s.useAllFields()
 		}
@@ -143,7 +159,9 @@ func (s *subset) checkIndex(index *gojq.Index, isRecord bool) {
 		s.fail(`\.`+wordPattern(index.Name), "a record has no field %.40q; write .value%.40s, or use one of .%s",
 			name, "."+strings.TrimPrefix(index.String(), "."), strings.Join(fieldNames, ", ."))
 	case isRecord:
-		s.uses[name] = true
+		s.uses[name], s.paths.last = true, ""
+	case name != "":
+		s.paths.add(name)
 	}
 }
 
@@ -152,6 +170,9 @@ func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
 	f, ok := functions[call.Name]
 	if f.isConversion {
 		s.conversions++
+	}
+	if slices.Contains([]string{"all", "any", "has", "length", "tostring"}, call.Name) {
+		s.paths.readsAll = true
 	}
 
 	switch {
@@ -179,8 +200,16 @@ func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
 		if isRecord {
 			s.useAllFields()
 		}
+
+		text := call.String()
 		for _, argument := range call.Args {
+			if name, ok := stringOf(argument); ok && call.Name == "has" {
+				s.paths.add(name)
+			}
 			s.checkQuery(argument, false)
+		}
+		if call.Name == "IN" {
+			s.replaceIn(call, text)
 		}
 	}
 	return false

@@ -61,14 +61,27 @@ func New(lookup Lookup, schemasMax int) *Decoder {
 }
 
 // Decode returns a key or value as one line of JSON. It returns nil and no error if f is nil.
-func (d *Decoder) Decode(ctx context.Context, f *Framed) (data []byte, err error) {
+func (d *Decoder) Decode(ctx context.Context, f *Framed) ([]byte, error) {
+	return d.decode(ctx, f, schema.Parsed.Decode)
+}
+
+// DecodeValues is like Decode, but returns the result of schema.Typed.DecodeValues.
+func (d *Decoder) DecodeValues(ctx context.Context, f *Framed, reader schema.Reader) ([]byte, error) {
+	return d.decode(ctx, f, func(parsed schema.Parsed, payload []byte) ([]byte, error) {
+		return unwrapTyped(parsed).(schema.Typed).DecodeValues(payload, reader)
+	})
+}
+
+func (d *Decoder) decode(
+	ctx context.Context, f *Framed, method func(schema.Parsed, []byte) ([]byte, error),
+) (data []byte, err error) {
 	if f == nil {
 		return nil, nil
 	}
 
 	parsed, err := d.find(ctx, f.Schema)
 	if err == nil {
-		data, err = parsed.Decode(f.Payload)
+		data, err = method(parsed, f.Payload)
 	} else if !registry.IsNotFound(err) && registry.CodeOf(err) != registry.InvalidSchema {
 		err = lookupError{err}
 	}
@@ -91,11 +104,7 @@ func MayHideValue(err error) bool {
 
 // Doubt returns the result of schema.Numbered.Doubt for a key or value that has just been decoded.
 func (d *Decoder) Doubt(f *Framed) string {
-	parsed := d.schemas[f.Schema]
-	if typed, ok := parsed.(typedSchema); ok {
-		parsed = typed.Parsed
-	}
-	if numbered, ok := parsed.(schema.Numbered); ok {
+	if numbered, ok := unwrapTyped(d.schemas[f.Schema]).(schema.Numbered); ok {
 		return numbered.Doubt(f.Payload)
 	}
 	return ""

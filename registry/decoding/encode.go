@@ -66,3 +66,10 @@ type typedSchema struct{ schema.Parsed }
 func (s typedSchema) Decode(payload []byte) ([]byte, error) {
 	return s.Parsed.(schema.Typed).DecodeTyped(payload)
 }
+
+func unwrapTyped(parsed schema.Parsed) schema.Parsed {
+	if typed, ok := parsed.(typedSchema); ok {
+		return typed.Parsed
+	}
+	return parsed
+}

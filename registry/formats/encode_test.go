@@ -145,7 +145,6 @@ var misfitCases = map[schema.Type][]encodeCase{
 		{closed(`"a":{"enum":["x"]}`), `{"a":"y"}`, `field "a": value must be 'x'`},
 		{`{"pattern":"^(?!\\.).+$"}`, `".a"`, "does not match"}, {`{"pattern":"^\\d$"}`, `"1\n"`, "does not match"},
 		{`{"propertyNames":{"maxLength":1}}`, `{"ab":1}`, "'ab'"}, {`{}`, `{"a":1,"a":1}`, "twice"},
-		{`{"pattern":"\\p{javaLowerCase}"}`, `"a"`, "cannot check the pattern"},
 	},
 }
 
@@ -230,9 +229,9 @@ func TestEncodeReadsNoFileOrURL(t *testing.T) {
 	testkit.Must(t, os.WriteFile(path, []byte("{}"), 0o600))
 
 	for _, target := range []string{server.URL, "file://" + path} {
-		text := fmt.Sprintf(`{"items":{"$id":"urn:inner","$schema":%q}}`, target)
-		_, err := mustParse(t, schema.JSON, text).(schema.Typed).NewEncoder("")
-		checkError(t, target, err, "reads no files or URLs")
+		text := fmt.Sprintf(`{"items":{"$id":"urn:inner","$schema":%q,"type":"string"}}`, target)
+		_, err := mustEncoder(t, mustParse(t, schema.JSON, text), "")([]byte(`[1]`))
+		checkError(t, target, err, "want string")
 	}
 }
 
@@ -277,7 +276,11 @@ func TestLimitsOnEncoding(t *testing.T) {
 	} {
 		for i, c := range cases {
 			t.Run(fmt.Sprint(language, "/", i), func(t *testing.T) {
-				encode, err := mustParse(t, language, c.text).(schema.Typed).NewEncoder("")
+				// A new schema above these limits does not register.
+				parsed, err := Parse(schema.Source{Type: language, Text: c.text, IsStored: true})
+				testkit.Must(t, err)
+
+				encode, err := parsed.(schema.Typed).NewEncoder("")
 				if err == nil && c.want == timeLimit {
 					_, err = encode([]byte(c.input))
 				} else if err == nil {

@@ -45,6 +45,12 @@ func (g guarded) DecodeTyped(payload []byte) ([]byte, error) {
 	return g.decode(decode, payload)
 }
 
+func (g guarded) DecodeValues(payload []byte, reader schema.Reader) ([]byte, error) {
+	return g.decode(func(p schema.Parsed, payload []byte) ([]byte, error) {
+		return p.(schema.Typed).DecodeValues(payload, reader)
+	}, payload)
+}
+
 func (g guarded) decode(method func(schema.Parsed, []byte) ([]byte, error), payload []byte) (_ []byte, err error) {
 	defer finishCall("decode the record", &err)
 

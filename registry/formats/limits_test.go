@@ -68,7 +68,8 @@ func TestLimitsOnLargeSchemas(t *testing.T) {
 	} {
 		for _, c := range cases {
 			t.Run(string(language)+"/"+c.name, func(t *testing.T) {
-				parsed, err := Parse(schema.Source{Type: language, Text: c.text})
+				// The limits on validation are lower, and apply only to a new JSON Schema.
+				parsed, err := Parse(schema.Source{Type: language, Text: c.text, IsStored: language == schema.JSON})
 				checkError(t, c.name, err, c.parseError)
 				if err == nil {
 					checkReads(t, parsed, parsed, backward, c.compareError)

@@ -63,9 +63,23 @@ type Typed interface {
 	// decimals as numbers. It also names a Protobuf message other than the first, and the branch of
 	// an Avro union if the value may not show it. It fails for a string that is not UTF-8.
 	DecodeTyped(payload []byte) ([]byte, error)
+	// DecodeValues returns the JSON for a filter. Unlike DecodeTyped, it fills in Protobuf's defaults,
+	// shows wrapped 64-bit integers as numbers and the years before 1000 as text, and names the branch
+	// of an Avro union only if the reader asks for a branch. It replaces invalid UTF-8.
+	DecodeValues(payload []byte, reader Reader) ([]byte, error)
 	// NewEncoder returns the inverse of Decode and DecodeTyped. message names a Protobuf message;
 	// the default is the first one. It must be empty for the other languages.
 	NewEncoder(message string) (Encoder, error)
+}
+
+// Reader describes the paths that a filter follows in a key or value.
+type Reader interface {
+	// MayRead reports whether the result can depend on a field with that name.
+	MayRead(field string) bool
+	// NamesAfter returns the names that can follow a name in a path. The name of the root is empty.
+	NamesAfter(name string) []string
+	// NoteEnum is called for each value of an enum, with the name of its field.
+	NoteEnum(field string, hasSymbol func(string) bool)
 }
 
 // Checkable is implemented by every result of formats.Parse.

@@ -91,10 +91,12 @@ func TestFilterAndDownloadDecodeAsVisitor(t *testing.T) {
 		must(t, r.client.CreateUser(r.ctx, "bob", "pw", client.Allow("bob", "describe", "topic:orders")))
 
 		query := filterQuery("orders", `.value == "PAID" or .value == "BONUS"`)
-		const first = `{"partition":0,"offset":0,"timestamp_ms":7,"key":"\u0000\u0000\u0000\u0000\u0001\u0000",` +
-			`"value":"\u0000\u0000\u0000\u0000\u0001\u0000","key_decoded":"PAID","value_decoded":"PAID"}` + "\n"
-		const second = `{"partition":0,"offset":1,"timestamp_ms":8,"key":null,` +
-			`"value":"\u0000\u0000\u0000\u0000\u0002\u0000","value_decoded":"BONUS"}` + "\n"
+		const first = `{"partition":0,"offset":0,"timestamp":7,"key":"PAID","value":"PAID","headers":{},"stored":` +
+			`{"partition":0,"offset":0,"timestamp_ms":7,"key":"\u0000\u0000\u0000\u0000\u0001\u0000",` +
+			`"value":"\u0000\u0000\u0000\u0000\u0001\u0000"}}` + "\n"
+		const second = `{"partition":0,"offset":1,"timestamp":8,"key":null,"value":"BONUS","headers":{},"stored":` +
+			`{"partition":0,"offset":1,"timestamp_ms":8,"key":null,` +
+			`"value":"\u0000\u0000\u0000\u0000\u0002\u0000"}}` + "\n"
 
 		r.userAndPassword = "root:secret"
 		r.assertPageContains(200, "2 found. The search is complete.<", "/topic"+query, nil)
@@ -114,7 +116,7 @@ func TestFilterAndDownloadDecodeAsVisitor(t *testing.T) {
 		}
 
 		r.userAndPassword = "bob:pw"
-		r.wantPageWithout("/matches"+query, 403, "value_decoded")
+		r.wantPageWithout("/matches"+query, 403, "stored")
 	})
 }
 
@@ -215,7 +217,11 @@ func TestFilterReadsFieldsOfEveryFormat(t *testing.T) {
 
 			query := filterQuery(topic, `.value.status == "PAID"`)
 			r.assertPageContains(200, "2 records searched, 1 found. The search is complete.<", "/topic"+query, nil)
-			r.assertPageContains(200, `"value_decoded":{"status":"PAID"}}`, "/matches"+query, nil)
+			r.assertPageContains(200, `"value":{"status":"PAID"},`, "/matches"+query, nil)
+
+			query = filterQuery(topic, `.value.status == 1`)
+			r.assertPageContains(200, "fits no record", "/topic"+query, nil)
+			r.assertPageContains(400, "fits no record", "/matches"+query, nil)
 		}
 	})
 }

@@ -105,6 +105,10 @@ func (t topicReader) searchRecords(
 		progress.FilterProblem = *matcher.filterProblem.Load()
 	}
 
+	if err := matcher.checkTypes(); err != nil {
+		f.Problems = append(f.Problems, err.Error())
+	}
+
 	criteria := []any{"partition", f.Partition, "from", f.From, "find", f.Query, "filter", f.Filter}
 	if progress.isAborted {
 		f.Problems = append(f.Problems, recordfilter.ErrTooSlow.Error())

@@ -16,7 +16,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
-	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 )
@@ -106,6 +105,9 @@ func (d *matchDownload) sendAll(ctx context.Context, partitions []partitionStatu
 		}
 	}
 
+	if err := d.matcher.checkTypes(); err != nil {
+		return usageError(err.Error())
+	}
 	if err := d.addWarnings(); err != nil {
 		return err
 	}
@@ -175,7 +177,27 @@ func (d *matchDownload) addIfMatch(ctx context.Context, partition uint32, r *sto
 	if result != isMatch {
 		return nil
 	}
-	return recordtext.WriteDecodedJSON(&d.unsent, partition, &r.Record, r.decodedKey.json, r.decodedValue.json)
+
+	values := d.matcher.decodeValues(ctx, r, allFields{d.matcher.filter}, true, true)
+	decodeErr = errors.Join(values.decodedKey.err, values.decodedValue.err)
+	if _, ok := errors.AsType[decoding.TemporaryError](decodeErr); ok {
+		return decodeErr
+	}
+	return filterInput(partition, &values).WriteJSON(&d.unsent)
+}
+
+// allFields is the schema.Reader of a download. It names the same union branches as the filter, if
+// there is one.
+type allFields struct{ filter *recordfilter.Filter }
+
+func (allFields) MayRead(string) bool                { return true }
+func (allFields) NoteEnum(string, func(string) bool) {}
+
+func (a allFields) NamesAfter(name string) []string {
+	if a.filter == nil {
+		return nil
+	}
+	return a.filter.NamesAfter(name)
 }
 
 // addWarnings reports the records that could not be tested, as the page of a search does.

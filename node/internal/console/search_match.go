@@ -1,16 +1,20 @@
 package console
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // recordMatcher finds the records that contain the search text and pass the filter. It is safe for
@@ -46,23 +50,55 @@ func newRecordMatcher(
 
 // match tests r, and decodes it fully if it matches. After an error, the search must end.
 func (m *recordMatcher) match(ctx context.Context, partition uint32, r *storedRecord) (matchResult, error) {
-	if m.filter != nil && len(m.lowercaseQuery) == 0 {
-		m.decoder.decodeParts(ctx, r, m.filter.UsesKey(), m.filter.UsesValue())
-		result, err := m.applyFilter(partition, r)
-		if result == isMatch {
-			m.decoder.decode(ctx, r)
+	hasText := len(m.lowercaseQuery) > 0
+	if hasText || m.filter == nil {
+		m.decoder.decode(ctx, r)
+		if !m.containsText(r) {
+			return isMismatch, nil
 		}
-		return result, err
 	}
-
-	m.decoder.decode(ctx, r)
-	switch {
-	case !m.containsText(r):
-		return isMismatch, nil
-	case m.filter == nil:
+	if m.filter == nil {
 		return isMatch, nil
 	}
-	return m.applyFilter(partition, r)
+
+	// The filter's form of the record is not the one that the page shows.
+	values := m.decodeValues(ctx, r, m.filter, m.filter.UsesKey(), m.filter.UsesValue())
+	result, err := m.applyFilter(partition, &values)
+	if result == isMatch && !hasText {
+		m.decoder.decode(ctx, r)
+	} else if result != isMatch {
+		r.decodedKey.err, r.decodedValue.err = values.decodedKey.err, values.decodedValue.err
+	}
+	return result, err
+}
+
+// decodeValues returns a copy of r with the chosen parts in the form on which a filter runs.
+func (m *recordMatcher) decodeValues(
+	ctx context.Context, r *storedRecord, reader schema.Reader, needsKey, needsValue bool,
+) storedRecord {
+	d, values := m.decoder, storedRecord{Record: r.Record}
+	decode := func(isNeeded bool, data *decoding.Framed) (v decodedValue) {
+		if isNeeded && data != nil && d.decoder != nil {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			v.json, v.err = d.decoder.DecodeValues(ctx, data, reader)
+		}
+		return v
+	}
+
+	values.decodedValue = decode(needsValue, decoding.ValueOf(d.topic, r.Value, r.Headers))
+	values.decodedKey = decode(needsKey, decoding.KeyOf(d.topic, r.Key, r.Headers))
+	return values
+}
+
+func filterInput(partition uint32, values *storedRecord) *recordfilter.Record {
+	return &recordfilter.Record{
+		Record:       values.Record,
+		Partition:    partition,
+		Offset:       values.Offset,
+		DecodedKey:   values.decodedKey.json,
+		DecodedValue: values.decodedValue.json,
+	}
 }
 
 // containsText searches both the stored and the decoded record.
@@ -71,8 +107,13 @@ func (m *recordMatcher) containsText(r *storedRecord) bool {
 		m.decodeErr.CompareAndSwap(nil, new(err))
 	}
 
+	hasEscapedText := func(data []byte) bool {
+		return bytes.IndexByte(data, '\\') >= 0 && containsFold(unescapeJSON(data), m.lowercaseQuery)
+	}
 	return recordContains(&r.Record, m.lowercaseQuery) ||
-		containsFold(r.decodedValue.json, m.lowercaseQuery) || containsFold(r.decodedKey.json, m.lowercaseQuery)
+		containsFold(r.decodedValue.json, m.lowercaseQuery) || containsFold(r.decodedKey.json, m.lowercaseQuery) ||
+		slices.ContainsFunc([][]byte{r.Value, r.Key, r.decodedValue.json, r.decodedKey.json}, hasEscapedText) ||
+		slices.ContainsFunc(r.Headers, func(h recordbatch.Header) bool { return hasEscapedText(h.Value) })
 }
 
 // applyFilter gives the filter the stored bytes of a part that could not be decoded, so that a
@@ -82,13 +123,7 @@ func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchRes
 		return isMismatch, recordfilter.ErrTooSlow
 	}
 
-	passes, err := m.memory.Match(m.requestCtx, m.filter, &recordfilter.Record{
-		Record:       r.Record,
-		Partition:    partition,
-		Offset:       r.Offset,
-		DecodedKey:   r.decodedKey.json,
-		DecodedValue: r.decodedValue.json,
-	})
+	passes, err := m.memory.Match(m.requestCtx, m.filter, filterInput(partition, r))
 	isHidden := m.filter.UsesKey() && decoding.MayHideValue(r.decodedKey.err) ||
 		m.filter.UsesValue() && decoding.MayHideValue(r.decodedValue.err)
 	switch {
@@ -117,4 +152,12 @@ func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchRes
 			partition, r.Offset, errorMessage(err))))
 	}
 	return isUnfilterable, nil
+}
+
+// checkTypes is recordfilter.Filter.CheckTypes for a search that may have no filter.
+func (m *recordMatcher) checkTypes() error {
+	if m.filter == nil {
+		return nil
+	}
+	return m.filter.CheckTypes()
 }

@@ -81,7 +81,13 @@ func (o *Output) Quote(text string) {
 		return
 	}
 
-	for _, r := range text {
+	plain := 0
+	for plain < len(text) && text[plain] >= ' ' && text[plain] <= '~' && text[plain] != '"' && text[plain] != '\\' {
+		plain++
+	}
+	o.Raw(text[:plain])
+
+	for _, r := range text[plain:] {
 		switch {
 		case !o.OK():
 			return

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,13 +173,14 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	return r.validateConsumerGroupFlags(cmd)
 }
 
-func (r *readOptions) run(cmd *cobra.Command) error {
+func (r *readOptions) run(cmd *cobra.Command) (err error) {
 	registry := &lazyRegistry{options: r.Options, url: r.registryURL}
 	defer registry.close()
 
 	if r.filter != nil {
 		r.selector = newRecordSelector(r.filter, registry.lookup, r.topic, r.Stderr)
 		defer r.selector.printSummary()
+		defer func() { err = cmp.Or(err, r.filter.CheckTypes()) }()
 	}
 
 	if r.shouldDecode {

@@ -57,7 +57,7 @@ type recordSelector struct {
 
 // newRecordSelector decodes as the console does, so that a filter has the same result in both.
 func newRecordSelector(f *recordfilter.Filter, lookup decoding.Lookup, topic string, stderr io.Writer) *recordSelector {
-	decoder := decoding.New(decoding.Typed(lookup), cachedSchemasMax)
+	decoder := decoding.New(lookup, cachedSchemasMax)
 	return &recordSelector{filter: f, decoder: decoder, topic: topic, stderr: stderr}
 }
 
@@ -66,10 +66,11 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	input := recordfilter.Record{Record: *r, Partition: partition, Offset: r.Offset}
 	var keyErr, valueErr error
 	if s.filter.UsesKey() {
-		input.DecodedKey, keyErr = s.decoder.Decode(ctx, decoding.KeyOf(s.topic, r.Key, r.Headers))
+		input.DecodedKey, keyErr = s.decoder.DecodeValues(ctx, decoding.KeyOf(s.topic, r.Key, r.Headers), s.filter)
 	}
 	if s.filter.UsesValue() {
-		input.DecodedValue, valueErr = s.decoder.Decode(ctx, decoding.ValueOf(s.topic, r.Value, r.Headers))
+		value := decoding.ValueOf(s.topic, r.Value, r.Headers)
+		input.DecodedValue, valueErr = s.decoder.DecodeValues(ctx, value, s.filter)
 	}
 
 	isMatch, err := s.filter.Match(ctx, &input)

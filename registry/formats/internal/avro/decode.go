@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,6 +21,10 @@ type decoder struct {
 	bounded.Output
 	input   []byte
 	isTyped bool
+
+	reader schema.Reader // nil except in DecodeValues
+	// field and key name the innermost field and map entry that hold the current value.
+	field, key string
 }
 
 var _ schema.Checkable = (*parsed)(nil)
@@ -28,6 +33,10 @@ func (p *parsed) Decode(payload []byte) ([]byte, error) { return p.decode(decode
 
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) {
 	return p.decode(decoder{isTyped: true}, payload)
+}
+
+func (p *parsed) DecodeValues(payload []byte, reader schema.Reader) ([]byte, error) {
+	return p.decode(decoder{isTyped: true, reader: reader}, payload)
 }
 
 func (p *parsed) Check(payload []byte, _ time.Duration) error {
@@ -121,7 +130,7 @@ func (d *decoder) decode(n *node, depth int) {
 	case "double":
 		d.Float(math.Float64frombits(binary.LittleEndian.Uint64(d.readBytes(8))), 64)
 	case "string":
-		if text := string(d.readBytes(d.readLong())); d.isTyped || d.OnlyChecks {
+		if text := string(d.readBytes(d.readLong())); d.isTyped && d.reader == nil || d.OnlyChecks {
 			d.ExactQuote(text)
 		} else {
 			d.Quote(text)
@@ -131,6 +140,9 @@ func (d *decoder) decode(n *node, depth int) {
 	case "fixed":
 		d.writeBytes(n, d.readBytes(n.size))
 	case "enum":
+		if d.reader != nil {
+			d.reader.NoteEnum(d.field, n.hasSymbol)
+		}
 		d.Quote(readChoice(d, n.symbols))
 	case "union":
 		d.decodeUnion(n, depth)
@@ -146,6 +158,7 @@ func (d *decoder) decode(n *node, depth int) {
 		d.Raw("{")
 		for _, f := range n.fields {
 			d.Key(f.name)
+			d.field, d.key = f.name, f.name
 			d.decode(f.node, depth+1)
 			if d.FailedAtKey(f.name) {
 				return
@@ -156,6 +169,7 @@ func (d *decoder) decode(n *node, depth int) {
 }
 
 func (d *decoder) decodeBlocks(n *node, depth int) {
+	field, key := d.field, d.key
 	for index := 0; d.OK(); {
 		count := d.readLong()
 		if count == 0 {
@@ -168,11 +182,13 @@ func (d *decoder) decodeBlocks(n *node, depth int) {
 
 		for ; count > 0 && d.OK(); count-- {
 			if n.kind == "map" {
-				d.Key(string(d.readBytes(d.readLong())))
+				key = string(d.readBytes(d.readLong()))
+				d.Key(key)
 			} else {
 				d.Next()
 			}
 
+			d.field, d.key = field, key
 			d.decode(n.element, depth+1)
 			if d.FailedAtIndex(index) {
 				return
@@ -184,7 +200,7 @@ func (d *decoder) decodeBlocks(n *node, depth int) {
 
 func (d *decoder) decodeUnion(union *node, depth int) {
 	branch := readChoice(d, union.branches)
-	if !d.OK() || !d.isTyped || !union.needsTag(branch) {
+	if !d.OK() || !d.isTyped || !union.needsTag(branch) || d.reader != nil && !d.readsBranch(union) {
 		d.decode(branch, depth)
 		return
 	}
@@ -193,6 +209,17 @@ func (d *decoder) decodeUnion(union *node, depth int) {
 	d.Key(branch.tag())
 	d.decode(branch, depth)
 	d.Raw("}")
+}
+
+// readsBranch reports whether the reader has a path such as .amount.long for the current value.
+func (d *decoder) readsBranch(union *node) bool {
+	isTag := func(name string) bool {
+		index, ok := union.branchesByTag[name]
+		return ok && union.needsTag(union.branches[index])
+	}
+
+	return slices.ContainsFunc(d.reader.NamesAfter(d.field), isTag) ||
+		d.key != d.field && slices.ContainsFunc(d.reader.NamesAfter(d.key), isTag)
 }
 
 func (d *decoder) writeInteger(n *node, value int64) {
@@ -205,7 +232,7 @@ func (d *decoder) writeInteger(n *node, value int64) {
 	}
 
 	t := n.timeType()
-	if t != nil && t.hasText(value) && (d.isTyped || !t.isTimeOfDay()) {
+	if t != nil && t.hasText(value, d.reader != nil) && (d.isTyped || !t.isTimeOfDay()) {
 		d.Quote(t.toTime(value).Format(t.layout))
 		return
 	}

@@ -245,11 +245,11 @@ func (e *encoder) encodeInteger(n *node, v *bounded.Value) error {
 	if err != nil {
 		return err
 	}
-	if t != nil && t.isTimeOfDay() && !t.hasText(value) {
+	if t != nil && t.isTimeOfDay() && !t.hasText(value, false) {
 		return v.Want(fmt.Sprintf("a %s from 0 to %d", n.logicalType, day/t.unit-1))
 	}
 
-	isShownAsText := t != nil && !t.isTimeOfDay() && t.hasText(value)
+	isShownAsText := t != nil && !t.isTimeOfDay() && t.hasText(value, false)
 	if isShownAsText || v.Raw == "-0" || strings.ContainsAny(v.Raw, ".eE") {
 		e.looseValues++
 	}

@@ -57,13 +57,13 @@ func (n *node) isDecimal() bool {
 func (t *timeType) isTimeOfDay() bool { return t.layout == timeOfDayLayout }
 
 // hasText reports whether a value is within a day, or has a year of four digits.
-func (t *timeType) hasText(value int64) bool {
+func (t *timeType) hasText(value int64, allowsLeadingZeros bool) bool {
 	if t.isTimeOfDay() {
 		return value >= 0 && value < int64(day/t.unit)
 	}
 
 	year := t.toTime(value).Year()
-	return year >= 1000 && year <= 9999
+	return (year >= 1000 || year >= 0 && allowsLeadingZeros) && year <= 9999
 }
 
 func (t *timeType) toTime(value int64) time.Time {

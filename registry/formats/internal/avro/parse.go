@@ -16,14 +16,16 @@ type parser struct {
 	defined    map[name]bool // by the current document
 	defaults   []fieldDefault
 	strictness *bounded.Strictness // of the current document
+	// needsRepair is set if a new schema has an invalid default, which repair may be able to correct.
+	needsRepair bool
 }
 
 // Parse parses an Avro schema whose size the caller has checked. If only Java's parser accepts the
 // text, the result's Text is a repaired schema that all clients can parse.
 func Parse(source schema.Source) (schema.Parsed, error) {
 	// A valid schema is never repaired, because that could change its normal form.
-	result, err := parseStrictly(source)
-	if err == nil {
+	result, needsRepair, err := parseStrictly(source)
+	if err == nil && !needsRepair {
 		return result, nil
 	}
 
@@ -36,7 +38,7 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 			schema.TextBytesMax)
 	}
 
-	result, err = parseStrictly(source)
+	result, _, err = parseStrictly(source)
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +47,15 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 	return result, nil
 }
 
-func parseStrictly(source schema.Source) (*parsed, error) {
+func parseStrictly(source schema.Source) (_ *parsed, needsRepair bool, _ error) {
 	p, root, normal, err := parseAll(source.Text, source.Imports, source.IsStored)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 
 	forms, err := bounded.NewForms(source.Text, normal)
 	forms.Tolerated = p.strictness.Faults
-	return &parsed{Forms: forms, root: root, imports: source.Imports}, err
+	return &parsed{Forms: forms, root: root, imports: source.Imports}, p.needsRepair, err
 }
 
 func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, root *node, normal any, err error) {
@@ -71,7 +73,7 @@ func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, r
 		return nil, nil, nil, err
 	}
 
-	return p, root, normal, checkDefaults(p.defaults)
+	return p, root, normal, p.dropInvalidDefaults()
 }
 
 func (p *parser) parseDocument(text string) (*node, any, error) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"unicode"
 
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
@@ -15,19 +14,12 @@ import (
 // defaultStepsMax is needed because matching a default against nested unions backtracks.
 const defaultStepsMax = 2_000_000
 
+// checkFullName accepts any namespace, as Java's Avro does up to version 1.11, and Confluent's
+// serializers still do. Debezium derives namespaces from topic names.
 func (p *parser) checkFullName(n name) error {
 	err := bounded.CheckName(n.relativeTo(""))
 	if err != nil {
 		return err
-	}
-
-	if n.namespace != "" {
-		for part := range strings.SplitSeq(n.namespace, ".") {
-			err = p.strictness.Report(checkSpelling(part))
-			if err != nil {
-				return fmt.Errorf("namespace %q: %w", n.namespace, err)
-			}
-		}
 	}
 
 	return p.checkName(n.short)
@@ -45,10 +37,6 @@ var errEmptyName = errors.New("a name is missing or empty")
 
 // checkSpelling accepts letters outside ASCII, as the Java library does.
 func checkSpelling(text string) error {
-	if text == "" {
-		return errEmptyName
-	}
-
 	for i, r := range text {
 		if isValid := r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r); !isValid {
 			return fmt.Errorf("invalid name %.200q; use letters, underscores and non-leading digits", text)
@@ -78,22 +66,16 @@ type fieldDefault struct {
 	strictness *bounded.Strictness
 }
 
-// checkDefaults rejects an invalid default in a new schema, and drops it from a stored schema.
-func checkDefaults(defaults []fieldDefault) error {
+// dropInvalidDefaults treats a field with an invalid default as a field without a default. Confluent's
+// registry accepts such a schema, but no reader can use the default.
+func (p *parser) dropInvalidDefaults() error {
 	var m defaultMatcher
-	for _, d := range defaults {
+	for _, d := range p.defaults {
 		d.field.hasDefault = m.matches(d.field.node, d.value)
 		if m.steps > defaultStepsMax {
 			return fmt.Errorf("checking the defaults exceeds the limit of %d steps", defaultStepsMax)
 		}
-		if d.field.hasDefault {
-			continue
-		}
-
-		err := fmt.Errorf("%s: field %q: the default is not a valid %s", d.record, d.field.name, d.field.node)
-		if d.strictness.Report(err) != nil {
-			return err
-		}
+		p.needsRepair = p.needsRepair || !d.field.hasDefault && !d.strictness.IsStored
 	}
 
 	return nil

@@ -2,8 +2,11 @@ package jsonschema
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
@@ -30,4 +33,29 @@ func (p *parsed) Check(payload []byte, timeMax time.Duration) (err error) {
 	err = v.check(payload)
 	p.idleValidators.Put(v)
 	return err
+}
+
+// checkUsable returns an error if Check would fail because of the schema, and not of the record.
+func (p *parsed) checkUsable() error {
+	v, err := p.newValidator()
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(v.patterns)
+	for _, pattern := range slices.Compact(v.patterns) {
+		if _, err := compilePattern(pattern); err != nil {
+			return fmt.Errorf("cannot validate records with the pattern %.100q: %s",
+				pattern, bounded.Printable(err.Error()))
+		}
+	}
+	return nil
+}
+
+// Faults implements schema.Faulty. Parse omits the costly checkUsable for a stored schema.
+func (p *parsed) Faults() []string {
+	if err := p.checkUsable(); err != nil {
+		return append(slices.Clip(p.Tolerated), err.Error())
+	}
+	return p.Tolerated
 }

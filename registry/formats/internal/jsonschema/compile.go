@@ -61,13 +61,27 @@ func compile(text string, imports []schema.Import, engine library.RegexpEngine) 
 		}
 	}
 
+	compiled, err := s.compile(append([]string{rootURI.String()}, s.anchors...), engine)
+	if err == nil {
+		return compiled, nil
+	}
+
+	// The library refuses any schema that departs from its metaschema, even in an annotation.
+	linked, err := link(text, imports)
+	if err != nil {
+		return nil, err
+	}
+	return linked.compile([]string{linkedURI(0)}, engine)
+}
+
+func (s *documentSet) compile(locations []string, engine library.RegexpEngine) ([]*library.Schema, error) {
 	compiler := library.NewCompiler()
 	compiler.DefaultDraft(library.Draft7) // as in Confluent's registry
 	compiler.UseLoader(s)
 	compiler.UseRegexpEngine(engine)
 
 	var compiled []*library.Schema
-	for _, location := range append([]string{rootURI.String()}, s.anchors...) {
+	for _, location := range locations {
 		next, err := compiler.Compile(location)
 		if err != nil {
 			return nil, err

@@ -25,6 +25,10 @@ const (
 
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.Decode(payload) }
 
+func (p *parsed) DecodeValues(payload []byte, _ schema.Reader) ([]byte, error) {
+	return p.Decode(payload)
+}
+
 func (p *parsed) NewEncoder(string) (schema.Encoder, error) {
 	v, err := p.newValidator()
 	if err != nil {

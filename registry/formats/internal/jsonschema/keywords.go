@@ -101,7 +101,7 @@ func (p *parser) parseKeyword(key string, value any, base *url.URL) (any, error)
 	case "$ref", "$dynamicRef", "$recursiveRef":
 		n := &node{types: allTypes}
 		if isText {
-			p.references = append(p.references, reference{text, base, n})
+			p.references = append(p.references, reference{text: text, base: base, node: n})
 		}
 
 		return expect(n, isText, "a string")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"reflect"
 	"slices"
 	"sync"
 	"unicode/utf8"
@@ -54,29 +53,17 @@ type parser struct {
 	imports    map[string]resource // by the name of the reference
 	documents  []any               // keeps the addresses in nodes from being reused
 	references []reference
+	subschemas []subschema
 	enumBytes  int
 	strictness bounded.Strictness // of the current document
 }
 
 var errEndlessReference = errors.New("a $ref leads back to itself for the same value; move it into a property or item")
 
-// Parse parses a JSON Schema whose size the caller has checked.
+// Parse parses a JSON Schema whose size the caller has checked. A new schema must be usable for
+// validating records.
 func Parse(source schema.Source) (schema.Parsed, error) {
-	p := parser{
-		nodes:      map[uintptr]*node{},
-		resources:  map[string]resource{},
-		imports:    map[string]resource{},
-		strictness: bounded.Strictness{IsStored: true},
-	}
-	for _, imported := range source.Imports {
-		_, err := p.parseDocument(imported.Name, imported.Text)
-		if err != nil {
-			return nil, fmt.Errorf("reference %q: %w", imported.Name, err)
-		}
-	}
-
-	p.strictness = bounded.Strictness{IsStored: source.IsStored}
-	root, err := p.parseDocument("", source.Text)
+	p, root, err := parseAll(source)
 	if err != nil {
 		return nil, err
 	}
@@ -89,20 +76,41 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 	document, _ := p.documents[len(p.documents)-1].(map[string]any)
 	title, _ := document["title"].(string)
 
-	// Resolving a reference can append more references. A loop keeps long chains off the stack.
-	for i := 0; i < len(p.references); i++ {
-		err = p.resolve(p.references[i])
-		if err != nil {
-			return nil, fmt.Errorf("$ref %.200q: %w", p.references[i].text, err)
-		}
+	if err := p.resolveAll(); err != nil {
+		return nil, err
 	}
-
 	if hasEndlessReference(slices.Collect(maps.Values(p.nodes))) && p.strictness.Report(errEndlessReference) != nil {
 		return nil, errEndlessReference
 	}
 
 	forms.Tolerated = p.strictness.Faults
-	return &parsed{Forms: forms, root: root, imports: source.Imports, title: title}, nil
+	result := &parsed{Forms: forms, root: root, imports: source.Imports, title: title}
+	if !source.IsStored {
+		if err := result.checkUsable(); err != nil {
+			return nil, err
+		}
+	}
+	return result, nil
+}
+
+// parseAll leaves the references unresolved.
+func parseAll(source schema.Source) (p *parser, root *node, err error) {
+	p = &parser{
+		nodes:      map[uintptr]*node{},
+		resources:  map[string]resource{},
+		imports:    map[string]resource{},
+		strictness: bounded.Strictness{IsStored: true},
+	}
+	for _, imported := range source.Imports {
+		_, err := p.parseDocument(imported.Name, imported.Text)
+		if err != nil {
+			return nil, nil, fmt.Errorf("reference %q: %w", imported.Name, err)
+		}
+	}
+
+	p.strictness = bounded.Strictness{IsStored: source.IsStored}
+	root, err = p.parseDocument("", source.Text)
+	return p, root, err
 }
 
 func (p *parser) parseDocument(name, text string) (*node, error) {
@@ -139,7 +147,7 @@ func (p *parser) parseSchema(value any, base *url.URL) (*node, error) {
 		return nil, errors.New("a schema must be an object or a boolean")
 	}
 
-	address := reflect.ValueOf(object).Pointer()
+	address := addressOf(object)
 	if n := p.nodes[address]; n != nil {
 		return n, nil
 	}
@@ -153,9 +161,11 @@ func (p *parser) parseSchema(value any, base *url.URL) (*node, error) {
 	}
 
 	keywords := map[string]any{}
+	found := subschema{object: object}
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		value, err := p.parseKeyword(key, object[key], base)
 		if errors.Is(err, errKeyword) && p.strictness.Report(fmt.Errorf("%s: %w", key, err)) == nil {
+			found.malformed = append(found.malformed, key)
 			continue
 		}
 		if err != nil {
@@ -165,8 +175,13 @@ func (p *parser) parseSchema(value any, base *url.URL) (*node, error) {
 		if value != nil {
 			keywords[key] = value
 		}
+		if slices.Contains(referenceKeywords, key) {
+			last := &p.references[len(p.references)-1]
+			last.owner, last.keyword = object, key
+		}
 	}
 
+	p.subschemas = append(p.subschemas, found)
 	n := newNode(keywords)
 	_, n.hasDefault = object["default"]
 	p.nodes[address] = n
@@ -186,7 +201,7 @@ func take[T any](keywords map[string]any, key string) (T, bool) {
 // newNode separates the references and combinations of a schema from its other keywords.
 func newNode(keywords map[string]any) *node {
 	parts, _ := take[[]*node](keywords, "allOf")
-	for _, key := range []string{"$ref", "$dynamicRef", "$recursiveRef"} {
+	for _, key := range referenceKeywords {
 		target, ok := take[*node](keywords, key)
 		if ok {
 			parts = append(parts, target)

@@ -31,3 +31,12 @@ func TestNamePatternSkipsDialectSyntax(t *testing.T) {
 		}
 	}
 }
+
+func FuzzTranslateJava(f *testing.F) {
+	f.Add(`^[a-z&&[^b\h]]\Q[\E\P{Alnum}`)
+	f.Fuzz(func(t *testing.T, pattern string) {
+		if got := translateJava(pattern); len(got) > 20*len(pattern) {
+			t.Errorf("translateJava(%q) has %d bytes, want at most 20 times the input", pattern, len(got))
+		}
+	})
+}

@@ -2,6 +2,7 @@ package jsonschema
 
 import (
 	"errors"
+	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -11,17 +12,23 @@ import (
 
 var rootURI = &url.URL{Scheme: "registry", Path: "/"}
 
+var referenceKeywords = []string{"$ref", "$dynamicRef", "$recursiveRef"}
+
 // resource is a JSON value that a URI identifies, with the base URI for the references in it.
 type resource struct {
 	value any
 	base  *url.URL
 }
 
-// reference is a $ref whose node still lacks its target.
+// reference is a $ref. Its node lacks its target until it is resolved.
 type reference struct {
 	text string
 	base *url.URL
 	node *node
+
+	owner   map[string]any // the subschema that has the keyword
+	keyword string
+	target  any // nil for a metaschema
 }
 
 func resolveURI(base *url.URL, text string) (uri *url.URL, fragment string, err error) {
@@ -78,7 +85,19 @@ func (p *parser) registerIDs(object map[string]any, base *url.URL) (*url.URL, er
 	return uri, nil
 }
 
-func (p *parser) resolve(ref reference) error {
+// resolveAll uses a loop, which keeps long chains off the stack. Resolving a reference can append more.
+func (p *parser) resolveAll() error {
+	for i := 0; i < len(p.references); i++ {
+		if err := p.resolve(i); err != nil {
+			return fmt.Errorf("$ref %.200q: %w", p.references[i].text, err)
+		}
+	}
+
+	return nil
+}
+
+func (p *parser) resolve(index int) error {
+	ref := p.references[index]
 	uri, fragment, err := resolveURI(ref.base, ref.text)
 	if err != nil {
 		return err
@@ -107,6 +126,7 @@ func (p *parser) resolve(ref reference) error {
 		return errors.New("the target does not exist")
 	}
 
+	p.references[index].target = target.value
 	n, err := p.parseSchema(target.value, target.base)
 	ref.node.all = []*node{n}
 	return err

@@ -34,8 +34,9 @@ const (
 // validator adds limits to the library, which has no way to cancel a validation. Each subschema
 // gets a format that counts the work, and that panics with a validationStop at a limit.
 type validator struct {
-	root    *library.Schema
-	timeMax time.Duration
+	root     *library.Schema
+	timeMax  time.Duration
+	patterns []string // those that a record can reach
 
 	// These fields describe the current record.
 	deadline     time.Time
@@ -61,6 +62,12 @@ func newValidator(text string, imports []schema.Import) (*validator, error) {
 			seen[s] = true
 			pending = append(append(pending, sameValueSchemas(s)...), childSchemas(s)...)
 			v.addCheck(s)
+			if s.Pattern != nil {
+				v.patterns = append(v.patterns, s.Pattern.String())
+			}
+			for pattern := range s.PatternProperties { // checkUsable sorts them, so the order does not matter
+				v.patterns = append(v.patterns, pattern.String())
+			}
 		}
 	}
 
@@ -164,8 +171,8 @@ func appendSchemas(all []*library.Schema, keywords ...any) []*library.Schema {
 	return all
 }
 
-// lazyPattern compiles a pattern at its first use, so that an unsupported pattern affects only the
-// records that need it. Package regexp lacks the lookaheads that schema generators write.
+// lazyPattern compiles a pattern at its first use, so that an unsupported pattern in a stored schema
+// affects only the records that need it. Package regexp lacks the lookaheads that generators write.
 type lazyPattern struct {
 	validator *validator
 	source    string
@@ -191,10 +198,6 @@ func (p *lazyPattern) MatchString(text string) bool {
 }
 
 func (p *lazyPattern) match(text string) (_ bool, err error) {
-	if len(p.source) > patternBytesMax {
-		return false, fmt.Errorf("the pattern exceeds the limit of %d bytes", patternBytesMax)
-	}
-
 	if p.compiled == nil {
 		p.compiled, err = compilePattern(p.source)
 		if err != nil {
@@ -214,6 +217,11 @@ func (p *lazyPattern) match(text string) (_ bool, err error) {
 // compilePattern tries the strictest dialect first. ECMAScript needs its Unicode mode for \p{L},
 // but rejects escapes such as \_ in that mode. The RE2 mode has Java's flags, such as (?i).
 func compilePattern(source string) (compiled *regexp2.Regexp, err error) {
+	if len(source) > patternBytesMax {
+		return nil, fmt.Errorf("the pattern exceeds the limit of %d bytes", patternBytesMax)
+	}
+
+	source = translateJava(source)
 	dialects := []regexp2.RegexOptions{regexp2.ECMAScript | regexp2.Unicode, regexp2.RE2}
 	if !strings.Contains(strings.ToLower(source), `\p{`) {
 		dialects = append(dialects, regexp2.ECMAScript) // which reads \p as the letter

@@ -1,8 +1,6 @@
 package protobuf
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,9 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
@@ -29,6 +25,8 @@ type decoder struct {
 	bounded.Output
 	values  int
 	isTyped bool
+	reader  schema.Reader        // nil except in DecodeValues
+	files   *protoregistry.Files // for the content of an Any
 	// typeName is written into the outermost object, unless it is empty.
 	typeName string
 }
@@ -38,8 +36,15 @@ const typeKey = "@type"
 
 type fieldValues map[protowire.Number][]wireValue
 
-func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(payload, false) }
-func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
+func (p *parsed) Decode(payload []byte) ([]byte, error) { return p.decode(decoder{}, payload) }
+
+func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) {
+	return p.decode(decoder{isTyped: true}, payload)
+}
+
+func (p *parsed) DecodeValues(payload []byte, reader schema.Reader) ([]byte, error) {
+	return p.decode(decoder{isTyped: true, reader: reader}, payload)
+}
 
 // Check skips unknown fields, as Protobuf's parsers do.
 func (p *parsed) Check(payload []byte, _ time.Duration) error {
@@ -54,14 +59,14 @@ func (p *parsed) Check(payload []byte, _ time.Duration) error {
 	return err
 }
 
-func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
+func (p *parsed) decode(d decoder, payload []byte) ([]byte, error) {
 	message, data, err := p.selectMessage(payload)
 	if err != nil {
 		return nil, err
 	}
 
-	d := decoder{isTyped: isTyped}
-	if isTyped && message != p.file.Messages().Get(0) {
+	d.files = p.imports
+	if d.isTyped && message != p.file.Messages().Get(0) {
 		d.typeName = unescape(string(message.FullName()))
 	}
 
@@ -146,12 +151,7 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		return
 	}
 
-	if hasOwnJSONForm(message) {
-		err := d.writeWellKnown(message, parts, depth)
-		if err != nil {
-			d.Fail(fmt.Errorf("the record has an invalid %s: %w", message.FullName(), err))
-		}
-
+	if hasOwnJSONForm(message) && d.writeWellKnown(message, parts, depth) {
 		return
 	}
 
@@ -163,6 +163,9 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		return
 	}
 
+	if !d.OnlyChecks && isAny(message) && d.writeAny(fields, depth) {
+		return
+	}
 	if d.isTyped && isDecimal(message) {
 		number, ok := decimalOf(fields)
 		if ok {
@@ -176,33 +179,43 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		d.Key(typeKey)
 		d.Quote(d.typeName)
 	}
+	d.writeFields(message, fields, depth)
+	d.Raw("}")
+}
+
+// writeFields writes the members of the open object.
+func (d *decoder) writeFields(message protoreflect.MessageDescriptor, fields fieldValues, depth int) {
+	if d.reader != nil {
+		d.addDefaults(message, fields)
+	}
 
 	for _, number := range slices.Sorted(maps.Keys(fields)) {
-		field, values := message.Fields().ByNumber(number), fields[number]
+		field := message.Fields().ByNumber(number)
 		d.Key(string(field.Name()))
-
-		switch {
-		case field.IsMap():
-			d.writeMap(field, values, depth+1)
-		case field.IsList():
-			d.Raw("[")
-			for i := range values {
-				d.Next()
-				d.writeValue(field, values[i:i+1], depth+1)
-				if d.FailedAtIndex(i) {
-					break
-				}
-			}
-			d.Raw("]")
-		default:
-			d.writeValue(field, values, depth)
-		}
-
+		d.writeField(field, fields[number], depth)
 		if d.FailedAtKey(string(field.Name())) {
 			return
 		}
 	}
-	d.Raw("}")
+}
+
+func (d *decoder) writeField(field protoreflect.FieldDescriptor, values []wireValue, depth int) {
+	switch {
+	case field.IsMap():
+		d.writeMap(field, values, depth+1)
+	case field.IsList():
+		d.Raw("[")
+		for i := range values {
+			d.Next()
+			d.writeValue(field, values[i:i+1], depth+1)
+			if d.FailedAtIndex(i) {
+				break
+			}
+		}
+		d.Raw("]")
+	default:
+		d.writeValue(field, values, depth)
+	}
 }
 
 func (d *decoder) checkRequired(message protoreflect.MessageDescriptor, fields fieldValues) {
@@ -213,44 +226,6 @@ func (d *decoder) checkRequired(message protoreflect.MessageDescriptor, fields f
 			d.FailedAtKey(string(message.Fields().ByNumber(number).Name()))
 		}
 	}
-}
-
-func hasOwnJSONForm(message protoreflect.MessageDescriptor) bool {
-	switch message.ParentFile().Path() {
-	case "google/protobuf/timestamp.proto", "google/protobuf/duration.proto", "google/protobuf/struct.proto",
-		"google/protobuf/wrappers.proto", "google/protobuf/field_mask.proto":
-		return true
-	}
-
-	return false
-}
-
-// writeWellKnown writes a type that has its own JSON form.
-func (d *decoder) writeWellKnown(message protoreflect.MessageDescriptor, parts []wireValue, depth int) error {
-	known, err := protoregistry.GlobalTypes.FindMessageByName(message.FullName())
-	if err != nil {
-		return err
-	}
-
-	value := known.New().Interface()
-	decoding := proto.UnmarshalOptions{Merge: true, RecursionLimit: schema.NestingMax - depth + 1}
-	for i := 0; i < len(parts) && d.spend(len(parts[i].data)/2); i++ {
-		err = decoding.Unmarshal(parts[i].data, value)
-		if err != nil {
-			return err
-		}
-	}
-
-	text, err := protojson.Marshal(value)
-	if err != nil {
-		return err
-	}
-
-	// The white space of protojson varies between builds.
-	var compact bytes.Buffer
-	err = json.Compact(&compact, text)
-	d.Raw(compact.String())
-	return err
 }
 
 func (d *decoder) writeMap(field protoreflect.FieldDescriptor, entries []wireValue, depth int) {
@@ -282,7 +257,7 @@ func (d *decoder) writeValue(field protoreflect.FieldDescriptor, occurrences []w
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		d.writeMessage(field.Message(), occurrences, depth+1)
 	case protoreflect.StringKind:
-		if d.isTyped || d.OnlyChecks && field.Syntax() != protoreflect.Proto2 {
+		if d.isTyped && d.reader == nil || d.OnlyChecks && field.Syntax() != protoreflect.Proto2 {
 			d.ExactQuote(string(value.data))
 		} else {
 			d.Quote(string(value.data))
@@ -294,6 +269,10 @@ func (d *decoder) writeValue(field protoreflect.FieldDescriptor, occurrences []w
 	case protoreflect.DoubleKind:
 		d.Float(math.Float64frombits(value.bits), 64)
 	case protoreflect.EnumKind:
+		if name := string(field.Name()); d.reader != nil && d.reader.MayRead(name) {
+			d.reader.NoteEnum(name, func(text string) bool { return findEnumValue(field.Enum(), text) != nil })
+		}
+
 		if symbol := field.Enum().Values().ByNumber(protoreflect.EnumNumber(value.bits)); symbol != nil {
 			d.Quote(unescape(string(symbol.Name())))
 			return

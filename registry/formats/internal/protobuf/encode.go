@@ -45,7 +45,7 @@ func (p *parsed) NewEncoder(name string) (schema.Encoder, error) {
 			return nil, fmt.Errorf("the field %s names another message than %.200q", typeKey, name)
 		}
 
-		data, err := encodeMessage(message, v)
+		data, err := p.encodeMessage(message, v)
 		if err != nil {
 			return nil, errors.New(unescape(err.Error()))
 		}
@@ -58,7 +58,7 @@ func (p *parsed) NewEncoder(name string) (schema.Encoder, error) {
 func (p *parsed) takeType(
 	v *bounded.Value, fallback protoreflect.MessageDescriptor,
 ) (protoreflect.MessageDescriptor, error) {
-	i := slices.IndexFunc(v.Items, func(item *bounded.Value) bool { return item.Key == typeKey })
+	i := slices.IndexFunc(v.Items, isTypeMember)
 	if i < 0 {
 		return fallback, nil
 	}
@@ -129,8 +129,11 @@ type member struct {
 
 // encodeMessage writes the fields in the order of their numbers, and omits implicit defaults. A key
 // thus has the same bytes, and the same partition, as from a generated serializer.
-func encodeMessage(message protoreflect.MessageDescriptor, v *bounded.Value) ([]byte, error) {
-	if hasOwnJSONForm(message) {
+func (p *parsed) encodeMessage(message protoreflect.MessageDescriptor, v *bounded.Value) ([]byte, error) {
+	if isAny(message) && slices.ContainsFunc(v.Items, isTypeMember) {
+		return p.encodeAny(v)
+	}
+	if hasOwnJSONForm(message) && (!v.IsObject() || !hasTextForm(message)) {
 		return encodeWellKnown(message, v)
 	}
 	if number, ok := v.Decimal(); ok && isDecimal(message) {
@@ -150,7 +153,7 @@ func encodeMessage(message protoreflect.MessageDescriptor, v *bounded.Value) ([]
 
 	var data []byte
 	for _, m := range members {
-		data, err = appendMember(data, m.field, m.value)
+		data, err = p.appendMember(data, m.field, m.value)
 		if err != nil {
 			return nil, bounded.AtKey(m.value.Key, err)
 		}
@@ -228,15 +231,15 @@ func encodeWellKnown(message protoreflect.MessageDescriptor, v *bounded.Value) (
 	return proto.MarshalOptions{Deterministic: true}.Marshal(value)
 }
 
-func appendMember(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
+func (p *parsed) appendMember(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
 	if field.IsMap() {
-		return appendMap(data, field, v)
+		return p.appendMap(data, field, v)
 	}
 	if field.IsList() {
-		return appendList(data, field, v)
+		return p.appendList(data, field, v)
 	}
 
-	value, err := encodeValue(field, v)
+	value, err := p.encodeValue(field, v)
 	if err != nil {
 		return nil, err
 	}
@@ -247,14 +250,14 @@ func appendMember(data []byte, field protoreflect.FieldDescriptor, v *bounded.Va
 	return appendField(data, field.Number(), value), nil
 }
 
-func appendList(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
+func (p *parsed) appendList(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
 	if !v.IsArray() {
 		return nil, v.Want("an array")
 	}
 
 	var packed []byte
 	for i, item := range v.Items {
-		value, err := encodeValue(field, item)
+		value, err := p.encodeValue(field, item)
 		switch {
 		case err != nil:
 			return nil, bounded.AtIndex(i, err)
@@ -273,18 +276,18 @@ func appendList(data []byte, field protoreflect.FieldDescriptor, v *bounded.Valu
 	return appendField(data, field.Number(), wireValue{wireType: protowire.BytesType, data: packed}), nil
 }
 
-func appendMap(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
+func (p *parsed) appendMap(data []byte, field protoreflect.FieldDescriptor, v *bounded.Value) ([]byte, error) {
 	if !v.IsObject() {
 		return nil, v.Want("an object")
 	}
 
 	for _, item := range v.Items {
-		key, err := encodeMapKey(field.MapKey(), item.Key)
+		key, err := p.encodeMapKey(field.MapKey(), item.Key)
 		if err != nil {
 			return nil, bounded.AtKey(item.Key, err)
 		}
 
-		value, err := encodeValue(field.MapValue(), item)
+		value, err := p.encodeValue(field.MapValue(), item)
 		if err != nil {
 			return nil, bounded.AtKey(item.Key, err)
 		}

@@ -10,11 +10,11 @@ import (
 )
 
 // encodeValue converts one value of a field's type.
-func encodeValue(field protoreflect.FieldDescriptor, v *bounded.Value) (value wireValue, err error) {
+func (p *parsed) encodeValue(field protoreflect.FieldDescriptor, v *bounded.Value) (value wireValue, err error) {
 	value.wireType = wireTypeOf(field)
 	switch field.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
-		value.data, err = encodeMessage(field.Message(), v)
+		value.data, err = p.encodeMessage(field.Message(), v)
 	case protoreflect.StringKind:
 		value.data = []byte(v.Text())
 		if !v.IsString() {
@@ -100,14 +100,14 @@ func encodeEnum(field protoreflect.FieldDescriptor, v *bounded.Value) (uint64, e
 }
 
 // encodeMapKey accepts one spelling of each key, so that two members cannot become one entry.
-func encodeMapKey(field protoreflect.FieldDescriptor, key string) (value wireValue, err error) {
+func (p *parsed) encodeMapKey(field protoreflect.FieldDescriptor, key string) (value wireValue, err error) {
 	if field.Kind() == protoreflect.StringKind {
 		return wireValue{wireType: protowire.BytesType, data: []byte(key)}, nil
 	}
 
 	v, err := bounded.ParseRecord([]byte(key))
 	if err == nil {
-		value, err = encodeValue(field, v)
+		value, err = p.encodeValue(field, v)
 	}
 	if err != nil || formatScalar(field.Kind(), value) != key {
 		return value, bounded.Misfitf("the key is not a valid %s", field.Kind())

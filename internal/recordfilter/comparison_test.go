@@ -1,0 +1,83 @@
+package recordfilter
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+func TestFilterComparesValues(t *testing.T) {
+	for _, c := range []struct {
+		values, filter, want, wantErr string
+	}{
+		{`"2026-01-31T12:00:00Z" "2026-01-31T12:00:00.5Z"`, `.value > "2026-01-31T13:00+01:00"`, "01", ""},
+		{`"2026-01-30T23:00:00Z" "2026-01-31T01:00:00Z"`, `.value > "2026-01-31"`, "01", ""},
+		{`"2025-12-31T23:00:00Z" "2026-01-31T01:00:00Z"`, `.value >= "2026-01"`, "01", ""},
+		{`"2026-01-31T12:00:00.5" "2026-01-31"`, `.value | IN("2026-01-31 12:00:00.500")`, "10", ""},
+		{`"12:30:00.5" "12:30:00"`, `.value == "12:30"`, "01", ""},
+		{`"9s" "10.500s" "-20s"`, `.value < "10s"`, "101", ""},
+		{`"Infinity" "NaN" 1 "-Infinity"`, `.value > 0`, "1010", ""},
+		{`"NaN" 1`, `.value == "NaN"`, "10", ""},
+		{`5 6`, `.value == "5"`, "00", "types number and string"},
+		{`5 null`, `.value != "5"`, "11", "types number and string"},
+		{`5`, `.value | IN("5", "6")`, "0", "types number and string"},
+		{`"2026-01-31T12:00:00Z"`, `.value > "31.01.2026"`, "0", `"31.01.2026" is not a time`},
+		{`"2026-01-31T12:00:00Z"`, `"today" == .value`, "0", `"today" is not a time`},
+		{`5 "5"`, `.value == "5"`, "01", ""},
+		{`5 6`, `.value == "5" or .value == 5`, "10", ""},
+		{`null`, `.value == 5`, "0", ""},
+	} {
+		f, err := Parse(c.filter)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got := ""
+		for value := range strings.FieldsSeq(c.values) {
+			isMatch, err := f.Match(t.Context(), &Record{DecodedValue: []byte(value)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			got += map[bool]string{false: "0", true: "1"}[isMatch]
+		}
+
+		err = f.CheckTypes()
+		if got != c.want || (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) {
+			t.Errorf("Match(%s, %s) = %s, %v, want %s, %q", c.filter, c.values, got, err, c.want, c.wantErr)
+		}
+	}
+}
+
+// Each condition must have the same result for the written line as for the record.
+func TestWriteJSONKeepsPathsOfFilter(t *testing.T) {
+	var line bytes.Buffer
+	if err := order.WriteJSON(&line); err != nil || bytes.Count(line.Bytes(), []byte("\n")) != 1 {
+		t.Fatalf("WriteJSON() = %s, %v, want one line", &line, err)
+	}
+
+	for text, want := range conditions {
+		f, err := Parse(".value | (" + text + ")")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got, err := f.Match(t.Context(), &Record{Record: recordbatch.Record{Value: line.Bytes()}})
+		if got != want || err != nil {
+			t.Errorf("Match(%s, %s) = %t, %v, want %t", text, &line, got, err, want)
+		}
+	}
+}
+
+func FuzzParseMoment(f *testing.F) {
+	for _, text := range []string{"2026-01-31 12:00Z", "12:30:00.5", "-1.5s"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if got := parseMoment(text); got.kind == "" || got.kind == notTime && !got.IsZero() {
+			t.Errorf("parseMoment(%q) = %v, want a kind, and a time only with its kind", text, got)
+		}
+	})
+}
