@@ -145,6 +145,9 @@ func (c *copyOptions) run(cmd *cobra.Command, cluster *client.Client) error {
 	}
 
 	result.IsComplete = err == nil
+	if err == nil && c.filter != nil {
+		err = c.filter.CheckTypes()
+	}
 	return errors.Join(err, c.PrintJSONOrText(c.Stdout, result, result.writeText))
 }
 
