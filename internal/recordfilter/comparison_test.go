@@ -2,7 +2,9 @@ package recordfilter
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -78,6 +80,31 @@ func FuzzParseMoment(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if got := parseMoment(text); got.kind == "" || got.kind == notTime && !got.IsZero() {
 			t.Errorf("parseMoment(%q) = %v, want a kind, and a time only with its kind", text, got)
+		}
+	})
+}
+
+func FuzzParseData(f *testing.F) {
+	for _, text := range []string{
+		`{"a":[1.50,true,null,"\u00eb\ud800"],"a":[[],{}]}`, "[\"\xff\"]", `[1,]`, `{"a"}`, `[1`, `{} 1`,
+		strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000),
+	} {
+		f.Add([]byte(text))
+	}
+
+	f.Fuzz(func(t *testing.T, data []byte) {
+		want := textOrNull(data)
+		if text, isJSON := jsonText(data, nil); isJSON && json.Valid(text) {
+			decoder := json.NewDecoder(bytes.NewReader(text))
+			decoder.UseNumber()
+			want = nil
+			if err := decoder.Decode(&want); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		if got, err := parseData(valueField, data, nil); err == nil && !reflect.DeepEqual(got, want) {
+			t.Errorf("parseData(%.100q) = %.100v, want %.100v", data, got, want)
 		}
 	})
 }

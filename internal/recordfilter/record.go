@@ -3,6 +3,7 @@ package recordfilter
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"unicode/utf8"
@@ -120,12 +121,64 @@ func parseData(field string, stored, decoded []byte) (value any, err error) {
 		return nil, fmt.Errorf("the %s exceeds the limit of %d JSON values for a filter", field, jsonValuesMax)
 	}
 
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber() // a float64 would round a 64-bit ID
-	if decoder.Decode(&value) != nil || int(decoder.InputOffset()) < len(text) {
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(text), lenientJSON)
+	if value, err = readValue(decoder); err != nil || int(decoder.InputOffset()) < len(text) {
 		return textOrNull(stored), nil
 	}
 	return value, nil
+}
+
+var lenientJSON = json.DefaultOptionsV1()
+
+// readValue is faster than json.Unmarshal, which reads the text twice and uses reflection.
+func readValue(d *jsontext.Decoder) (any, error) {
+	token, err := d.ReadToken()
+	if err != nil {
+		return nil, err
+	}
+
+	switch token.Kind() {
+	case '{':
+		return readObject(d)
+	case '[':
+		return readArray(d)
+	case '"':
+		return token.String(), nil
+	case '0':
+		return json.Number(token.String()), nil // a float64 would round a 64-bit ID
+	case 't', 'f':
+		return token.Bool(), nil
+	}
+	return nil, nil
+}
+
+func readObject(d *jsontext.Decoder) (any, error) {
+	object := map[string]any{}
+	for {
+		token, err := d.ReadToken()
+		if err != nil || token.Kind() == '}' {
+			return object, err
+		}
+
+		name := token.String()
+		if object[name], err = readValue(d); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func readArray(d *jsontext.Decoder) (any, error) {
+	items := []any{}
+	for d.PeekKind() != ']' {
+		item, err := readValue(d)
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+
+	_, err := d.ReadToken()
+	return items, err
 }
 
 // countValues returns an upper bound.
