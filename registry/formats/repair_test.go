@@ -56,6 +56,7 @@ func TestAvroRepairKeepsErrors(t *testing.T) {
 		{`["S",` + fixedS + `]`, "twice"},
 		{record(`{"name":"a","type":"S"},{"name":"b","type":` + fixedS + `},{"name":"c","type":` + fixedS + `}`),
 			"already defined"},
+		{withDefault(`"double"`, `"abc"`), "the default"},
 		{enum(`["A"],"default":"X"`), "the default"}, {record(`{"name":"f","type":"int","order":"UP"}`), "order"},
 		{"[" + series(5000, link, ",") + "]", "100 levels"},
 	} {

@@ -93,7 +93,7 @@ func TestRegisteredSchemaAcceptsItsRecords(t *testing.T) {
 
 		avro := g.avroRecord(3)
 		text = strings.ReplaceAll(avro.text, `"a.N`, pick(g, `"shop-db.public.N`, `"a.2025_b.N`, `"a.Outer$.N`))
-		text = strings.ReplaceAll(text, `"name":"f1",`, `"name":"f1","default":`+pick(g, "null", `"x"`, "1.5")+",")
+		text = strings.ReplaceAll(text, `"name":"f1",`, `"name":"f1","default":`+pick(g, "null", `"1"`, "1.5")+",")
 		wantValid(schema.Avro, text, string(avro.value()))
 	}
 
@@ -138,7 +138,7 @@ func TestJSONSchemaRunsJavaPatterns(t *testing.T) {
 func TestAvroIgnoresInvalidDefaults(t *testing.T) {
 	for _, text := range []string{
 		withDefault(`"string"`, "null"), withDefault(`"int"`, "16.0"), withDefault(`"int"`, `"0"`),
-		withDefault(`"double"`, `"abc"`), withDefault(`{"type":"array","items":"long"}`, "[1e1]"),
+		withDefault(`["double"]`, `"abc"`), withDefault(`{"type":"array","items":"long"}`, "[1e1]"),
 	} {
 		_, err := mustEncoder(t, mustParse(t, schema.Avro, text), "")([]byte(`{}`))
 		checkError(t, text, err, "missing")

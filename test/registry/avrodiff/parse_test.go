@@ -7,8 +7,9 @@ import (
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
-// A file must be valid if Java accepts it, and must be the same schema as the text that Java's
-// clients send for it. Otherwise they could not find the registered file.
+// A file must be valid if Java accepts it without checking defaults, as in Confluent's registry. It
+// must be the same schema as the text that Java's clients send for it. Otherwise they could not
+// find the registered file.
 func TestLenienciesMatchApacheAvro(t *testing.T) {
 	const enum = `{"type":"enum","name":"E","symbols":["A"]}`
 

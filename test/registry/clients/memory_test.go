@@ -49,7 +49,7 @@ func gzipped(t *testing.T, text string) string {
 }
 
 func largeJSONSchema(name string) string {
-	property := `"p#":{"enum":[` + fill("", "#,", "-1", 95) + `]},` // the limit on subschemas needs large ones
+	property := `"p#":{"enum":[` + fill("", "#,", "-1", 450) + `]},` // four schemas must fit the limit on objects
 	return fill(`{"title":"`+name+`","properties":{`, property, `"z":{}}}`, 1<<20-100)
 }
 

@@ -75,6 +75,16 @@ func (p *parser) dropInvalidDefaults() error {
 		if m.steps > defaultStepsMax {
 			return fmt.Errorf("checking the defaults exceeds the limit of %d steps", defaultStepsMax)
 		}
+
+		// Java converts this text to a number even if it checks no defaults.
+		_, isText := d.value.(string)
+		if kind := d.field.node.kind; isText && !d.field.hasDefault && (kind == "float" || kind == "double") {
+			err := fmt.Errorf("%s: field %q: the default is not a valid %s", d.record, d.field.name, kind)
+			if d.strictness.Report(err) != nil {
+				return err
+			}
+		}
+
 		p.needsRepair = p.needsRepair || !d.field.hasDefault && !d.strictness.IsStored
 	}
 

@@ -7,7 +7,7 @@ public class Print {
     public static void main(String[] args) {
         new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> {
             try {
-                System.out.println(new Schema.Parser().parse(line));
+                System.out.println(new Schema.Parser().setValidateDefaults(false).parse(line));
             } catch (RuntimeException e) {
                 System.out.println("INVALID");
             }
