@@ -91,8 +91,8 @@ var (
 		"try again when it has ended, or stop the consumers")
 	errResetOfUnfencedProducer = unsafeReset("the application commits offsets in transactions that name no member, " +
 		"so a late transaction could undo the reset; stop the consumers")
-	errResetWithoutStart = unsafeReset("another assigned partition has no committed offset, and it is unknown " +
-		"where its consumer began, so records could be skipped; try again, or reset all topics of the group")
+	errResetWithoutStart = unsafeReset("another assigned partition has records but no committed offset, so its " +
+		"consumer could skip them; include all partitions without a commit in the reset")
 	errResetOfNonMembers = unsafeReset("a client that is not a member has committed offsets in the last 10 s. " +
 		"A consumer that assigns its own partitions would overwrite the reset; stop it")
 )

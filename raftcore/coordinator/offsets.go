@@ -51,8 +51,13 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		if err := c.validateOffsetCommitSender(r); err != nil {
 			return nil, err
 		}
-		if err := c.checkCommitAfterReset(r); err != nil {
-			return nil, err
+		if c.precedesReset(r) {
+			// The commit counts as one that the reset has overwritten. An error would make the member rejoin,
+			// and that rebalance could end a replay early. A transaction must fail, because it has output.
+			if r.Producer != nil {
+				return nil, ErrOldGeneration
+			}
+			return nil, nil
 		}
 		g = c.serverAssignedGroups[r.Group]
 	}

@@ -150,7 +150,7 @@ type OffsetCommitRequest struct {
 	// KafkaClientID is the sender's client ID if this is Kafka's OffsetCommit request, and otherwise nil.
 	KafkaClientID *string
 	Host          string // the sender's IP address, if KafkaClientID is set
-	// NowMillis is needed with KafkaClientID or Producer. It tells whether the fence of a reset has expired.
+	// NowMillis is needed for a Kafka client, and with Producer. It tells whether the fence of a reset has expired.
 	NowMillis int64
 	// Producer, if set, makes the offsets part of that producer's transaction. The command that
 	// begins the transaction must already have been applied at this coordinator (see

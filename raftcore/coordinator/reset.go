@@ -40,8 +40,8 @@ type ResetRequest struct {
 	// ID must be unique. A request with the ID of a recent reset succeeds without effect.
 	ID      string
 	Offsets []*coordinatorv1.Committed
-	// Starts holds the offsets at which members began to read other partitions. Each is stored if its partition
-	// has no offset, because the rejoining member would otherwise start at the end.
+	// Starts holds the offsets of empty partitions. Each is stored if its partition is assigned and has no
+	// offset, because the rejoining member would otherwise skip what is produced meanwhile.
 	Starts    []*coordinatorv1.Committed
 	NowMillis int64
 	Reply     func(error)
@@ -237,6 +237,11 @@ func (m *StateMachine) applyReset(r *coordinatorv1.Reset, term uint64, now int64
 	id := r.GetCommit().GetGroup()
 	if m.hasAppliedReset(id, r.GetId()) {
 		return true
+	}
+
+	// The next reset must still look for the consumer that assigns its own partitions.
+	for _, o := range r.GetCommit().GetOffsets() {
+		o.NonMember = m.committedOffset(id, partitionOf(o)).GetNonMember()
 	}
 	if !m.applyOffsetCommit(r.GetCommit(), now, b) {
 		return false

@@ -20,9 +20,9 @@ import (
 //   - It rejoins as a new member, but keeps its partitions. Until the members are back, such a join is refused.
 //   - With KIP-848, it rejoins in the background while the application still processes old records, as the Java
 //     client does. The member may not commit until it has fetched offsets.
-//   - It also fetches offsets in the background, as franz-go and aiokafka do. Its commit is refused if it is below
-//     the reset's offset, or for another member's partition. A higher one for its own partition looks like a fast
-//     replay, and is stored; the consumer replays nevertheless, and its next commit corrects the offset.
+//   - It also fetches offsets in the background, as franz-go and aiokafka do. For fenceMillis, its commit has no
+//     effect if it is below the reset's offset, or for another member's partition. A higher one for its own
+//     partition looks like a fast replay, and is stored; the consumer replays nevertheless.
 
 const (
 	// fenceMillis is the default max.poll.interval.ms, within which an application finishes the records that it
@@ -119,32 +119,24 @@ func (c *Coordinator) isFencedCommit(r *OffsetCommitRequest) bool {
 	return r.KafkaClientID != nil && c.stateMachine.isFencedClient(r.Group, *r.KafkaClientID)
 }
 
-// checkCommitAfterReset refuses a member's commit that must be for records from before a reset. It applies to the
-// generations that begin within fenceMillis, because a client can repeat such a commit until its next rebalance.
-// The whole commit fails, because its other offsets are as old.
-func (c *Coordinator) checkCommitAfterReset(r *OffsetCommitRequest) error {
+// precedesReset reports whether a member's commit must be for records from before a recent reset. Its other offsets
+// are then as old.
+func (c *Coordinator) precedesReset(r *OffsetCommitRequest) bool {
 	g := c.stateMachine.groups[r.Group]
-	if r.Generation < 0 || g == nil || g.resets.GetFenceTimeMs() == 0 ||
-		g.generation.GetTimeMs()-g.resets.GetFenceTimeMs() > fenceMillis {
-		return nil
+	if r.Generation < 0 || r.NowMillis == 0 || g == nil || r.NowMillis-g.resets.GetFenceTimeMs() > fenceMillis {
+		return false
 	}
 
-	isBeforeReset := func(o *coordinatorv1.Committed) bool {
+	isBelowReset := func(o *coordinatorv1.Committed) bool {
 		stored := g.offsets[partitionOf(o)]
 		return stored.GetSender() == coordinatorv1.CommitSender_COMMIT_SENDER_RESET &&
 			o.GetOffset() < stored.GetOffset()
 	}
-	isStale := slices.ContainsFunc(r.Offsets, isBeforeReset)
 
 	// A KIP-848 group always checks the owner.
-	if assigned := c.serverAssignedGroups[r.Group]; assigned != nil && isStale {
-		return assigned.members[r.MemberID].staleCommitError()
-	}
 	classic := c.classicGroups[r.Group]
-	if classic != nil && (isStale || c.isForOtherMember(classic, classic.memberByID(r.MemberID), r.Offsets)) {
-		return ErrOldGeneration
-	}
-	return nil
+	return slices.ContainsFunc(r.Offsets, isBelowReset) ||
+		classic != nil && c.isForOtherMember(classic, classic.memberByID(r.MemberID), r.Offsets)
 }
 
 // isForOtherMember reports whether one of the partitions is assigned to another member, and not to the sender.

@@ -167,13 +167,19 @@ func TestRejoinedMemberCannotUndoSkip(t *testing.T) {
 	r.wantError(r.reset("a"), nil)
 
 	member := r.joinClassic()
+	member.NowMillis = r.machine.groups["g"].resets.GetFenceTimeMs() + fenceMillis
 	r.restart()
-	r.wantError(r.commitOffset(member, 0, resetOffset-1), ErrOldGeneration)
+	r.wantError(r.commitOffset(member, 0, resetOffset-1), nil)
 	r.wantOffsetAndMembers(resetOffset, 1)
 
-	// Once it has committed from the new position, the application may seek backward again.
-	r.wantError(r.commitOffset(member, 0, resetOffset+1), nil)
+	transactional := member
+	transactional.Producer = &transaction.Producer{ID: 1}
+	r.wantError(r.commitOffset(transactional, 0, resetOffset-1), ErrOldGeneration)
+
+	// An application that seeks backward by itself is not blocked for longer.
+	member.NowMillis++
 	r.wantError(r.commitOffset(member, 0, 1), nil)
+	r.wantOffsetAndMembers(1, 1)
 }
 
 func TestCommitForOtherMemberIsRecognized(t *testing.T) {

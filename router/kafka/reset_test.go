@@ -161,27 +161,26 @@ func TestResetAndCommitsOfNonMembers(t *testing.T) {
 	})
 }
 
-func TestResetKeepsStartOfPartitionWithoutCommit(t *testing.T) {
+func TestResetSkipsNothingInPartitionWithoutCommit(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
 		reset := c.fillForReset()
-		consumer := c.kafkaClient(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(),
-			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		c.createTopic("empty", 1)
+		c.kafkaClient(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t", "empty"), kgo.DisableAutoCommit())
 		testkit.AdvanceClock(t, 10*time.Second)
 
-		// The consumer has fetched this record, but has not committed it.
-		_, err := c.goClient.AppendOnce(c.ctx, "t", 1, client.Record{})
-		must(t, err)
-		must(t, consumer.PollFetches(c.ctx).Err())
-		testkit.AdvanceClock(t, time.Second)
+		err := c.goClient.ResetOffsets(c.ctx, "readers", reset[0])
+		if !errors.Is(err, client.ConsumerGroupInUse) || !strings.Contains(err.Error(), "no committed offset") {
+			t.Errorf("ResetOffsets() of one partition = %v, want ConsumerGroupInUse with the cause", err)
+		}
 
-		must(t, c.goClient.ResetOffsets(c.ctx, "readers", reset[0]))
+		must(t, c.goClient.ResetOffsets(c.ctx, "readers", reset...))
 		g, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
 		must(t, err)
-		if p := g.GetPositions(); len(p) != 2 || p[0].GetCommitted() != 6 || p[1].GetCommitted() != 10 {
-			t.Errorf("the positions after a reset of partition 0 = %v, want 6, and 10 where partition 1 began", p)
+		if p := g.GetPositions(); len(p) != 3 || p[0].Committed == nil || p[0].GetTopic() != "empty" {
+			t.Errorf("the positions after the reset = %v, want an offset in the empty topic too", p)
 		}
 	})
 }
@@ -214,5 +213,11 @@ func TestResetWaitsForIdleNonMemberToStop(t *testing.T) {
 		consumer.Close()
 		testkit.AdvanceClock(t, 11*time.Second)
 		must(t, c.goClient.ResetOffsets(c.ctx, "assigning", reset...))
+
+		c.kafkaClient(atEnd, kgo.ClientID("app"))
+		testkit.AdvanceClock(t, time.Second)
+		if err := c.goClient.ResetOffsets(c.ctx, "assigning", reset...); !errors.Is(err, client.ConsumerGroupInUse) {
+			t.Errorf("ResetOffsets() after the client has restarted = %v, want ConsumerGroupInUse", err)
+		}
 	})
 }

@@ -57,17 +57,18 @@ func (s *ConsumerGroups) resetOffsets(
 		})
 }
 
-// findStarts returns where the members began to read the partitions without a committed offset, as far as the
-// leaders know. The latest fetch would be too late, because clients fetch ahead of the application.
+// findStarts returns the offsets of the empty partitions without a commit. For the others, the fetches do not tell
+// where a member has begun: clients fetch ahead and share client IDs, and a new leader has not seen the first fetch.
 func (s *ConsumerGroups) findStarts(
 	ctx context.Context, d coordinator.GroupDescription, committed []*coordinatorv1.Committed,
 ) (starts []*coordinatorv1.Committed) {
 	group := describeConsumerGroup(s.deps.Backend, d, committed)
+	group.Members = nil // makes the leaders measure from the log start
 	group.Positions = slices.DeleteFunc(group.GetPositions(),
 		func(p *multiraftv1.ConsumerPosition) bool { return p.Committed != nil })
 
 	for _, m := range s.lagMonitor.FindFetches(ctx, group) {
-		if a := m.LeaderResponse; a != nil && (a.Fetched != nil || a.GetNext() == a.GetEnd()) {
+		if a := m.LeaderResponse; a != nil && a.GetNext() == a.GetEnd() {
 			starts = append(starts, &coordinatorv1.Committed{
 				TopicId: m.Position.GetTopicId(), Partition: m.Position.GetPartition(), Offset: a.GetNext(),
 				LeaderEpoch: -1,
