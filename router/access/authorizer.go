@@ -187,6 +187,15 @@ func (g *Authorizer) Allows(ctx context.Context, op acl.Operation, resource acl.
 		}) == nil
 }
 
+// AllowsSome is like Allows, for at least one resource of a kind.
+func (g *Authorizer) AllowsSome(ctx context.Context, op acl.Operation, kind acl.Kind) bool {
+	caller, hasCaller := CallerFromContext(ctx)
+	return !g.On() || !hasCaller ||
+		g.checkAccess(caller, op, acl.Resource{Kind: kind}, func(r *acl.Rules, as acl.Caller) acl.Decision {
+			return r.Somewhere(as, op, kind)
+		}) == nil
+}
+
 // HasPermission is Allows for a permission that spares the caller other checks. While the ACLs are being
 // prepared, it follows them, so that those checks run and get reported.
 func (g *Authorizer) HasPermission(ctx context.Context, op acl.Operation, resource acl.Resource) bool {

@@ -294,6 +294,7 @@ func grpcNodeCases(addr string) []auditCase {
 func consoleCases(c *auditedCluster, id uint64, leader raftcore.NodeID) []auditCase {
 	topic := fmt.Sprint("name=edited&confirm=edited&topic_id=", c.addTopic("edited", 1))
 	c.awaitTopic("edited")
+	c.addConsumerGroup("web", id)
 	rule, err := proto.Marshal(&v1.AccessRule{
 		Principal:   "User:web",
 		Operation:   "read",
@@ -326,6 +327,7 @@ func consoleCases(c *auditedCluster, id uint64, leader raftcore.NodeID) []auditC
 		},
 		{consoleForm{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)},
 			"done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{consoleForm{"/set-groups", "name=web&groups=a,b"}, "done set-groups user:web groups=a,b"},
 		{consoleForm{"/delete-user", "name=web&confirm=web"}, "done delete-user user:web"},
 		{consoleForm{"/create", "name=web&partitions=1&replicas=1"},
 			"done create-topic topic:web partitions=1 replicas=1"},

@@ -57,7 +57,7 @@ bin/seaweedfs:
 test-console: build deps ## test the web console in headless Chromium (PICTURES=DIR saves screenshots; SHORT=1 for 300 topics, not 10,000)
 	@test/tools/need chromium=chromium
 	$(if $(PICTURES),@mkdir -p $(PICTURES))
-	CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/e2e/console $(ARGS)
+	CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 25m -v $(if $(SHORT),-short) ./test/e2e/console $(ARGS)
 
 test-sign-on: build deps bin/signon/node/checked bin/signon/client.py ## test single sign-on with oidc-provider, Chromium and confluent-kafka (30 seconds; PICTURES=DIR saves screenshots)
 	@test/tools/need chromium=chromium

@@ -173,6 +173,49 @@ func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error
 	return pageURL(next, "done", "password-changed"), err
 }
 
+func (a userAndACLPages) setGroupsForm(r *http.Request, v *visitor) (*formPage, error) {
+	resp, err := a.console.accessClient.ListUsers(v.ctx, &multiraftv1.ListUsersRequest{})
+	if err != nil {
+		return nil, err
+	}
+
+	name := r.FormValue("name")
+	i := slices.IndexFunc(resp.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name })
+	if i < 0 {
+		return nil, status.Errorf(codes.NotFound, "cannot change the groups: there is no user named %.80q", name)
+	}
+
+	return &formPage{
+		Title:     "Change groups",
+		Subject:   name,
+		CancelURL: "/users",
+		Text:      []string{"The ACLs for Group:NAME apply to the group's users, however they log in."},
+		Fields: []formField{{
+			Name:  "groups",
+			Label: "Groups",
+			Value: accessspec.FormatGroups(resp.GetUsers()[i].GetGroups()),
+			Hint:  "Separate names with commas. Put a name with a comma in double quotes. Leave empty for none.",
+		}},
+	}, nil
+}
+
+func (a userAndACLPages) setGroups(r *http.Request, v *visitor) (string, error) {
+	groups, err := accessspec.ParseGroups(normalizeText(r.PostFormValue("groups")))
+	if err != nil {
+		return "", usageError(err.Error())
+	}
+
+	for _, name := range groups {
+		if mistake := usertext.NameMistake(name); mistake != "" {
+			return "", usageError("the group name " + mistake + "; to use it as it is, run mrctl user groups")
+		}
+	}
+
+	_, err = a.console.accessClient.AlterUser(v.ctx,
+		&multiraftv1.AlterUserRequest{Name: r.FormValue("name"), Groups: &multiraftv1.UserGroups{Names: groups}})
+	return pageURL("/users", "done", "groups-changed"), err
+}
+
 func (a userAndACLPages) deleteUserForm(r *http.Request, _ *visitor) (*formPage, error) {
 	effect := "The user and all ACLs for the user are deleted permanently."
 	if a.console.cfg.Meta().Version().Has(raftcore.FeatureStrictACLs) {

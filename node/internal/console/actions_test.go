@@ -281,7 +281,7 @@ func checkPaging(r *consoleFixture) {
 // gaps.
 func checkCompactedTopic(r *consoleFixture) {
 	create := func(retention string) url.Values {
-		return formValues("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup",
+		return formValues("name", "keys", "partitions", "1", "replicas", "1", "cleanup",
 			"compact", "retention", retention)
 	}
 	r.assertPageContains(400, "ignores the retention", "/create", create("7d"))

@@ -4,13 +4,13 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/internal/recordtext"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -19,18 +19,59 @@ import (
 
 const appendOperation = "append-record" // in the audit log
 
-// serveAppend appends one record with tracing enabled, and redirects to the page of that trace. If
-// the form has no partition number, the record's key selects the partition. If the form has no key
-// either, the record goes to partition 0.
-func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	t, err := c.requestedTopicForChange(r, v)
+// The formats of a key or a value. The empty format encodes it with the topic's schema, if there is one.
+const (
+	plainFormat = "plain"
+	nullFormat  = "null"
+)
+
+var formatLabels = map[string]string{
+	"": "schema, if the topic has one", plainFormat: "plain text", nullFormat: "null (tombstone)",
+}
+
+func (c *Console) appendForm(r *http.Request, v *visitor) (*formPage, error) {
+	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
+	}
+	return newAppendForm(t), nil
+}
+
+func newAppendForm(t *metav1.Topic) *formPage {
+	formats := []string{"", plainFormat, nullFormat}
+	return &formPage{
+		Title:       "Append a record",
+		Subject:     t.GetName(),
+		SubmitLabel: "Append",
+		SubmitURL:   topicURL("/append", t),
+		CancelURL:   pageURL("/topic", "name", t.GetName()),
+		Fields: []formField{
+			{Name: "key", Label: "Key", Placeholder: "optional"},
+			{Name: "partition", Label: "Partition", Type: "number", Placeholder: "by key"},
+			{Name: "value", Label: "Value", Type: "textarea", Rows: 3},
+			{
+				Name: "headers", Label: "Headers", Type: "textarea", Rows: 2,
+				Placeholder: "optional, one per line, such as source: checkout",
+			},
+			{Name: "key_format", Label: "Key format", Options: formats[:2], OptionLabels: formatLabels},
+			{Name: "value_format", Label: "Value format", Options: formats, OptionLabels: formatLabels},
+			{Name: "message", Label: "Protobuf message", Placeholder: "the first one"},
+		},
+	}
+}
+
+// appendRecord appends one record with tracing enabled, and returns the URL of that trace. If
+// the form has no partition number, the record's key selects the partition. If the form has no key
+// either, the record goes to partition 0.
+func (c *Console) appendRecord(r *http.Request, v *visitor) (string, error) {
+	t, err := c.requestedTopicForChange(r, v)
+	if err != nil {
+		return "", err
 	}
 
 	number, err := parseFormInt(r, "partition", 0, int64(len(t.GetPartitions()))-1)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 
 	// A browser submits every line break of a text area as CR LF.
@@ -38,11 +79,17 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if key := r.FormValue("key"); key != "" {
 		rec.Key = []byte(key)
 	}
+	if r.FormValue("value_format") == nullFormat {
+		if len(rec.Value) > 0 {
+			return "", usageError("nothing was appended: a tombstone has no value; clear it or change its format")
+		}
+		rec.Value = nil
+	}
 	if rec.Headers, err = parseHeaders(r.FormValue("headers")); err != nil {
-		return nil, err
+		return "", err
 	}
 	if err := c.encodeRecord(v.ctx, r, t.GetName(), rec); err != nil {
-		return nil, err
+		return "", err
 	}
 	if rec.Key != nil && strings.TrimSpace(r.FormValue("partition")) == "" {
 		number = int64(partitioner.Of(rec.Key, len(t.GetPartitions())))
@@ -58,19 +105,17 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	})
 	c.auditAppend(v, target, resp, err)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 
 	if !v.canListAllResources {
 		// This visitor may not view the trace of the append, because that requires permission to
 		// see all resources. Return to the topic's page instead.
-		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)
-		return nil, nil
+		return pageURL("/topic", "name", t.GetName(), "done", "appended"), nil
 	}
 
-	http.Redirect(w, r, "/trace?"+url.Values{"id": {at.ID()}, "topic": {t.GetName()}, "partition": {fmt.Sprint(number)},
-		"offset": {fmt.Sprint(resp.GetReceipt().GetFirstOffset())}}.Encode(), http.StatusSeeOther)
-	return nil, nil
+	offset := resp.GetReceipt().GetFirstOffset()
+	return pageURL("/trace", "id", at.ID(), "topic", t.GetName(), "partition", number, "offset", offset), nil
 }
 
 // newTraceContext returns a random trace context. A request that carries a trace context is always

@@ -12,6 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
+// consoleClientID names the console's requests in the lists of clients.
+const consoleClientID = "web-console"
+
 // visitor holds the identity and permissions of the user who requests a page.
 type visitor struct {
 	ctx        context.Context // carries the user's identity into service calls
@@ -56,6 +59,10 @@ var errLoginRequired = errors.New("authentication required: log in with the name
 // unless the visitor has logged in.
 func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	who, err := c.identify(r)
+	if who.ClientID == "" {
+		who.ClientID, who.Library = consoleClientID, "" // a browser's user agent is no client library
+	}
+
 	v := &visitor{caller: who, authorizer: c.cfg.Authorizer}
 	v.ctx = access.ContextWithCaller(r.Context(), who)
 

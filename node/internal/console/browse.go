@@ -284,7 +284,7 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	}
 
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c))
-	p := tailPage{recordQueryResults: &recordQueryResults{Topic: t.GetName(), Partition: r.FormValue("partition")}}
+	p := tailPage{recordQueryResults: newRecordQuery(r, t)}
 	partitions, err := selectPartitions(c.partitionStatuses(t), p.Partition)
 	if err != nil {
 		return nil, err

@@ -156,8 +156,10 @@ func TestDeleteRecordsNeedsPermission(t *testing.T) {
 		r, awaitLine := newAuditedFixture(t)
 		path := fmt.Sprint("/delete-records?name=orders&topic_id=", r.createTopic("orders", "a", "b"))
 
-		r.userAndPassword = "viewer:pw"
+		r.userAndPassword = "root:secret"
 		confirm := r.reviewDeletion(path, "Up to 2 records", "", "end")
+
+		r.userAndPassword = "viewer:pw"
 		r.assertPageContains(403, "not authorized to delete", confirm, formValues("confirm", "orders"))
 		awaitLine("User:viewer", `"refused"`, `"delete-records"`, "topic:orders/0")
 		r.wantLogStarts("orders", 0)

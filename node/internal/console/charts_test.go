@@ -67,19 +67,20 @@ func TestChartsCoverWholeCluster(t *testing.T) {
 		charts := [][2]string{
 			{"/", "Latest: 0 records/s. Peak: 10 records/s."},
 			{"/topic?name=orders&tab=activity", "Latest: 0 records/s. Peak: 10 records/s."},
-			{"/group?name=billing", "Latest: 260 records. Peak: 260 records."},
+			{"/group?name=billing", "Latest: 60 records. Peak: 60 records."},
 			{"/queue?name=jobs", "Latest: 300 records. Peak: 300 records."},
 		}
 		for _, chart := range charts {
 			r.assertPageContains(200, chart[1], chart[0], nil)
 		}
 
-		r.awaitPageContains("/group?name=billing", "Total lag: 260 records.",
-			"This includes 200 records in 2 partitions without a committed offset.", "orders</a> / 1", "orders</a> / 2")
+		r.awaitPageContains("/group?name=billing", "Total lag: 60 records.",
+			"omits 200 unread records in 2 partitions", "orders</a> / 1", "orders</a> / 2")
 
 		c.Stop(3)
 		testkit.AdvanceClock(t, 2*sampleInterval)
-		for _, chart := range charts {
+		r.assertPageContains(200, "Latest: 60 records.", "/group?name=billing", nil) // consumes nothing from node 3
+		for _, chart := range slices.Delete(charts, 2, 3) {
 			r.assertPageContains(200, "The latest sample is missing.", chart[0], nil)
 			r.assertPageContains(200, "gray: no samples", chart[0], nil)
 		}

@@ -59,6 +59,7 @@ type Console struct {
 	recordReadSemaphore chan struct{} // limits concurrent requests that read records
 	downloadSemaphore   chan struct{} // limits concurrent downloads of matches
 	filterMemory        *recordfilter.Memory
+	submissions         submissionLog
 
 	healthCache      resultCache[*multiraftv1.ClusterHealthResponse]
 	statsCache       resultCache[*clusterStats]

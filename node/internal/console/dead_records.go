@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/async"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -15,6 +16,7 @@ type deadRecordsPage struct {
 	Queue                 string
 	List                  pagedList[deadRecord]
 	DeadLettered          int64
+	CanRetry              bool // the visitor may retry some of the listed records
 	UnavailablePartitions int
 }
 
@@ -25,6 +27,8 @@ type deadRecord struct {
 	Cause, Reason string
 	Record        *displayRecord // nil if ReadProblem is set
 	ReadProblem   string
+	CanRetry      bool
+	IsSelected    bool // in a refused submission
 }
 
 var deadCauseNames = map[multiraftv1.DeadCause]string{
@@ -64,7 +68,12 @@ func (c *Console) serveDeadRecords(_ http.ResponseWriter, r *http.Request, v *vi
 	}
 
 	decoders := map[string]*recordDecoder{}
-	for _, row := range page.List.Rows {
+	isOffered := v.isOffered("/dead-records", page.Queue)
+	for i := range page.List.Rows {
+		row := &page.List.Rows[i]
+		row.CanRetry = isOffered && v.canReadTopic(row.Topic)
+		row.IsSelected = slices.Contains(r.PostForm["record"], row.FormValue())
+		page.CanRetry = page.CanRetry || row.CanRetry
 		if decoders[row.Topic] == nil {
 			decoders[row.Topic] = c.newRecordDecoder(row.Topic)
 		}

@@ -39,26 +39,7 @@ func parseSelectedRecords(values []string) ([]deadRecordID, error) {
 	return ids, nil
 }
 
-// serveRetrySelected retries the selected dead records. After an error, it shows the list again.
-func (c *Console) serveRetrySelected(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	done, err := c.retrySelected(r, v)
-	if err == nil {
-		next := pageURL("/dead-records", "name", r.FormValue("name"), "page", r.FormValue("page"), "done", done)
-		http.Redirect(w, r, next, http.StatusSeeOther)
-		return nil, nil
-	}
-
-	page, listErr := c.serveDeadRecords(w, r, v)
-	if listErr != nil {
-		return nil, err // the error of the retry matters more to the user
-	}
-
-	page.warnings, page.httpStatus = []string{errorMessage(err)}, httpStatusOf(err)
-	return page, nil
-}
-
-// retrySelected returns a key of successMessages.
-func (c *Console) retrySelected(r *http.Request, v *visitor) (done string, err error) {
+func (c *Console) retrySelected(r *http.Request, v *visitor) (string, error) {
 	ids, err := parseSelectedRecords(r.PostForm["record"])
 	if err != nil {
 		return "", err
@@ -76,11 +57,12 @@ func (c *Console) retrySelected(r *http.Request, v *visitor) (done string, err e
 		retried += resp.GetRecords()
 	}
 
+	done := "selected-partly-retried"
 	switch retried {
 	case int64(len(ids)):
-		return "selected-retried", nil
+		done = "selected-retried"
 	case 0:
-		return "selected-not-dead", nil
+		done = "selected-not-dead"
 	}
-	return "selected-partly-retried", nil
+	return pageURL("/dead-records", "name", r.FormValue("name"), "page", r.FormValue("page"), "done", done), nil
 }

@@ -14,8 +14,9 @@
 // All visitors share the cached results, and each page omits what its visitor may not see. Record
 // reads and all changes run as the visitor, under the same ACLs, limits and quotas as any client.
 //
-// Each administrative action is a formAction (form.go): one URL that shows a form on GET and
-// executes the action on POST.
+// Each administrative action is a formAction (actions.go): one URL that shows a form on GET and
+// executes the action on POST. Every action is offered only to a visitor with its permission, acts
+// once for each displayed form (submissions.go), and shows a refused form again with its input.
 //
 // The only script, static/page.js, refreshes a page in place, continues a record search, selects
 // all dead records of a page, and polls for new records on the live tail page. Everything else works

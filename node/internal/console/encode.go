@@ -22,10 +22,13 @@ func (c *Console) encodeRecord(ctx context.Context, r *http.Request, topic strin
 		data          *[]byte
 	}{{"key", "", &record.Key}, {"value", strings.TrimSpace(r.FormValue("message")), &record.Value}} {
 		format := r.FormValue(part.name + "_format")
-		if format != "" && format != "plain" {
+		if format == nullFormat && *part.data == nil {
+			continue
+		}
+		if format != "" && format != plainFormat {
 			return usageError(fmt.Sprintf("the field %s_format must be empty or plain, not %.40q", part.name, format))
 		}
-		if format == "plain" || c.cfg.Schemas == nil || part.name == "key" && record.Key == nil {
+		if format == plainFormat || c.cfg.Schemas == nil || part.name == "key" && record.Key == nil {
 			continue
 		}
 

@@ -2,21 +2,11 @@ package console
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 )
-
-// formAction is an administrative action with its own URL. A GET request shows the form, and a POST
-// request executes the action.
-//
-// The name of the object to act on, such as a consumer group, is passed in the URL's query. It
-// cannot be a hidden form field: a name may contain line breaks, which browsers alter in form
-// fields.
-type formAction struct {
-	form func(*http.Request, *visitor) (*formPage, error)
-	// execute performs the action as the visitor, and returns the URL of the page to show next.
-	execute func(*http.Request, *visitor) (nextURL string, err error)
-}
 
 // formPage is the template data of a page with a form for one action, such as adding partitions.
 type formPage struct {
@@ -39,50 +29,43 @@ type formPage struct {
 	// SubmitURL is where the form is posted, by default the URL of the form's page. CancelURL is
 	// the target of the cancel link.
 	SubmitURL, CancelURL string
-	SubmitError          string // error of the previous submission, if any
+	IsQuery              bool   // the form changes nothing, and is sent with GET
+	TypedConfirmation    string // from a refused submission
 }
 
 type formField struct {
 	Name, Label, Value, Hint string
-	Type                     string   // type of the input element, or "textarea"; empty means text
-	Options                  []string // if set, the field is a drop-down list
+	Placeholder              string
+	Type                     string            // type of the input element, or "textarea"; empty means text
+	Rows                     int               // height of a text area; 0 means large
+	Options                  []string          // if set, the field is a drop-down list
+	OptionLabels             map[string]string // for the options that are not shown as their value
 	Required                 bool
 }
 
-func (a formAction) serveForm(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	f, err := a.form(r, v)
-	if err != nil {
-		return nil, err
+// showForm returns the handler of a page that consists of one form.
+func showForm(newForm func(*http.Request, *visitor) (*formPage, error)) pageFunc {
+	return func(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+		f, err := newForm(r, v)
+		if err != nil {
+			return nil, err
+		}
+
+		if r.Method == http.MethodPost {
+			f.keepInput(r)
+		}
+		return f.toPage(r), nil
 	}
-	return f.toPage(r), nil
 }
 
-// serveSubmission executes the action. If the action fails, it shows the form again with the error
-// and the user's input, except for passwords.
-func (a formAction) serveSubmission(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	nextURL, err := a.execute(r, v)
-	if err == nil {
-		http.Redirect(w, r, nextURL, http.StatusSeeOther)
-		return nil, nil
-	}
-
-	f, formErr := a.form(r, v)
-	if formErr != nil {
-		// The form cannot be shown again. Report the action's error, which matters more to the user
-		// than formErr.
-		return nil, err
-	}
-
-	f.SubmitError = errorMessage(err)
+// keepInput fills the form with the request's input, except for passwords.
+func (f *formPage) keepInput(r *http.Request) {
+	f.TypedConfirmation = r.PostFormValue("confirm")
 	for i := range f.Fields {
 		if field := &f.Fields[i]; field.Type != "password" {
 			field.Value = r.FormValue(field.Name)
 		}
 	}
-
-	page := f.toPage(r)
-	page.httpStatus = httpStatusOf(err)
-	return page, nil
 }
 
 func (f *formPage) toPage(r *http.Request) *pageToRender {
@@ -90,6 +73,39 @@ func (f *formPage) toPage(r *http.Request) *pageToRender {
 		f.SubmitURL = r.URL.RequestURI()
 	}
 	return &pageToRender{templateName: "form", title: f.Title, templateData: f}
+}
+
+// generatedFields are the submitted fields that a user does not type.
+var generatedFields = []string{"topic_id", "reset_id", "to", "record", "reset"}
+
+// submittedInputPage returns a form with the input of a submission whose own form is unavailable,
+// for example because its topic is gone. It returns nil if the user has typed nothing.
+func submittedInputPage(r *http.Request) *pageToRender {
+	f := &formPage{Title: "Request failed", SubmitLabel: "Submit again", CancelURL: "/"}
+	hasInput := false
+	for _, name := range slices.Sorted(maps.Keys(r.PostForm)) {
+		for _, value := range r.PostForm[name] {
+			field := formField{Name: name, Label: capitalize(strings.ReplaceAll(name, "_", " ")), Value: value}
+			switch {
+			case name == formIDField || value == "":
+				continue
+			case slices.Contains(generatedFields, name):
+				field.Type = "hidden"
+			case strings.Contains(name, "password"):
+				field.Type, field.Value = "password", ""
+			case strings.Contains(value, "\n"):
+				field.Type = "textarea"
+			}
+
+			f.Fields = append(f.Fields, field)
+			hasInput = hasInput || field.Type != "hidden"
+		}
+	}
+
+	if !hasInput {
+		return nil
+	}
+	return f.toPage(r)
 }
 
 // checkConfirmation returns an error unless the user has typed name into the field "confirm". It
@@ -116,12 +132,16 @@ func pageURL(path string, pairs ...any) string { return path + "?" + string(enco
 // successMessages maps each value of the query parameter "done" to the message that confirms an
 // action. The messages are fixed, so that a crafted link cannot put other text on a page.
 var successMessages = map[string]string{
-	"appended":         "The record was appended.",
-	"setting-changed":  "The setting was changed.",
-	"partitions-added": "The partitions were added.",
-	"topic-deleted":    "The topic was deleted. You can undelete it until the time shown below.",
-	"topic-purged":     "The topic was deleted permanently.",
-	"topic-undeleted":  "The topic was undeleted.",
+	"appended":           "The record was appended.",
+	"topic-created":      "The topic was created.",
+	"leader-transferred": "The leadership was transferred.",
+	"offsets-reset":      "The offsets were reset. The consumer group will resume from the new offsets.",
+	"groups-changed":     "The user's groups were changed.",
+	"setting-changed":    "The setting was changed.",
+	"partitions-added":   "The partitions were added.",
+	"topic-deleted":      "The topic was deleted. You can undelete it until the time shown below.",
+	"topic-purged":       "The topic was deleted permanently.",
+	"topic-undeleted":    "The topic was undeleted.",
 	"undeleted-no-acls": "The topic was undeleted. The ACLs for its former name were not moved, " +
 		"because you may not change ACLs.",
 	"records-deleted":     "The records were deleted.",

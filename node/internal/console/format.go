@@ -1,6 +1,7 @@
 package console
 
 import (
+	"crypto/rand"
 	"fmt"
 	"html/template"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 	"github.com/multiraftd/multiraftd/internal/units"
 )
 
@@ -37,6 +39,8 @@ var templateFuncs = template.FuncMap{
 	"json":     colorJSON,
 	"join":     strings.Join,
 
+	"formID":      rand.Text,
+	"groups":      accessspec.FormatGroups,
 	"rounded":     units.FormatRounded,
 	"roundedSize": units.FormatRoundedSize,
 	"since":       formatTimeSince,
@@ -77,7 +81,7 @@ func formatAge(d time.Duration) string { return units.FormatRoundedDuration(d) +
 
 // formatTimeSince formats the age of a time in Unix milliseconds, which another node's clock may have taken.
 func formatTimeSince(millis int64) string {
-	return formatAge(max(0, time.Since(time.UnixMilli(millis))))
+	return formatAge(max(time.Second, time.Since(time.UnixMilli(millis))))
 }
 
 func formatTimeOfDay(t time.Time) string { return t.UTC().Format("15:04:05") }

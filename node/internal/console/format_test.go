@@ -95,3 +95,16 @@ func TestSplitCommandsKeepsQuotedNamesWhole(t *testing.T) {
 		}
 	}
 }
+
+func TestFormatValueIndentsLargeJSON(t *testing.T) {
+	const item, indented = `{"a":"x\",[\\"},`, "[\n  {\n    \"a\": \"x\\\",[\\\\\"\n  },\n  {"
+	v := formatValue([]byte("[" + strings.Repeat(item, expandedValueBytesMax) + "1]"))
+	if v.Kind != "JSON" || !v.Truncated || !strings.HasPrefix(v.Expanded, indented) {
+		t.Errorf("formatValue(large JSON) = %s, %.50q, want truncated JSON, %q", v.Kind, v.Expanded, indented)
+	}
+
+	deep := formatValue([]byte(strings.Repeat("[", 9000) + strings.Repeat("]", 9000)))
+	if len(deep.Expanded) > 5*expandedValueBytesMax {
+		t.Errorf("formatValue(nested JSON) has %d bytes, want at most %d", len(deep.Expanded), 5*expandedValueBytesMax)
+	}
+}

@@ -2,29 +2,39 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"net/http"
 	"slices"
 	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker/lag"
 )
+
+// describeConsumerGroupTimeout is below the timeout of the page's refresh, so that the page can show
+// the cause of a failure.
+const describeConsumerGroupTimeout = 5 * time.Second
 
 // consumerGroupPage is the template data of a consumer group's page.
 type consumerGroupPage struct {
 	*multiraftv1.DescribeConsumerGroupResponse
 	StateName string
-	Topics    []string // topics that the consumer group reads or has committed offsets for
 	Positions pagedList[consumerPosition]
-	TotalLag  int64 // sum of the lag of all partitions
-	// UncommittedLag is the part of TotalLag in the UncommittedPartitions, which have no committed
-	// offset.
-	UncommittedLag        int64
-	UncommittedPartitions int
+	TotalLag  int64 // as in the lists and in mrctl
+	// UnreadRecords are in the UnreadPartitions, which the consumer group does not consume. They are
+	// not part of TotalLag.
+	UnreadRecords         int64
+	UnreadPartitions      int
+	HasHiddenTopics       bool
 	UnavailablePartitions int // partitions whose lag is unknown
 	LagChart              chart
-	CanModify             bool
-	OffsetsWereReset      bool // true right after an offset reset
+	ResetForm             *formPage // nil if the visitor may not reset offsets
 }
 
 type consumerPosition struct{ *multiraftv1.ConsumerPosition }
@@ -56,7 +66,7 @@ func (p consumerPosition) sortKey() int64 {
 }
 
 // unlistedPositions returns the other partitions of the topics in listed. The coordinator omits
-// them, because they have no committed offset or member. All of their records count as lag.
+// them, because they have no committed offset or member. All of their records are unread.
 func (c *Console) unlistedPositions(
 	v *visitor, listed []*multiraftv1.ConsumerPosition,
 ) []*multiraftv1.ConsumerPosition {
@@ -79,14 +89,14 @@ func (c *Console) unlistedPositions(
 		}
 
 		awaitStats()
-		for _, status := range c.partitionStatuses(t) {
-			if isListed[id][status.PartitionNumber] {
+		for _, partition := range c.partitionStatuses(t) {
+			if isListed[id][partition.PartitionNumber] {
 				continue
 			}
 
-			p := &multiraftv1.ConsumerPosition{Topic: t.GetName(), TopicId: id, Partition: status.PartitionNumber}
-			if status.HasStatus {
-				p.End, p.Lag = new(status.End), new(status.End-status.Start)
+			p := &multiraftv1.ConsumerPosition{Topic: t.GetName(), TopicId: id, Partition: partition.PartitionNumber}
+			if partition.HasStatus {
+				p.End, p.Lag = new(partition.End), new(partition.End-partition.Start)
 			}
 			unlisted = append(unlisted, p)
 		}
@@ -94,9 +104,36 @@ func (c *Console) unlistedPositions(
 	return unlisted
 }
 
+// describeConsumerGroup runs as the visitor.
+func (c *Console) describeConsumerGroup(v *visitor, name string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	ctx, cancel := context.WithTimeout(v.ctx, describeConsumerGroupTimeout)
+	defer cancel()
+
+	resp, err := c.consumerClient.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: name})
+	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
+		return nil, status.Errorf(code, "the coordinator of the consumer group has no leader that responds: %s",
+			errorMessage(err))
+	}
+	return resp, err
+}
+
+// hasHiddenTopics reports whether a consumer group reads a topic that the visitor may not see.
+func (c *Console) hasHiddenTopics(v *visitor, group string) (bool, error) {
+	if v.canListAllResources {
+		return false, nil
+	}
+
+	ctx, cancel := context.WithTimeout(access.ContextWithoutCaller(v.ctx), describeConsumerGroupTimeout)
+	defer cancel()
+
+	req := &multiraftv1.DescribeConsumerGroupRequest{Group: group, SkipLag: true}
+	resp, err := c.cfg.Services.DescribeConsumerGroup(ctx, req)
+	isHidden := func(p *multiraftv1.ConsumerPosition) bool { return !v.canSeeTopic(p.GetTopic()) }
+	return slices.ContainsFunc(resp.GetPositions(), isHidden), err
+}
+
 func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	resp, err := c.consumerClient.DescribeConsumerGroup(v.ctx,
-		&multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
+	resp, err := c.describeConsumerGroup(v, r.FormValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -105,12 +142,14 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 		DescribeConsumerGroupResponse: resp,
 		StateName:                     consumerGroupStateNames[resp.GetState()],
 		LagChart:                      c.charts.consumerGroupChart(resp.GetGroup(), v),
-		CanModify:                     v.hasDataAndAdminAccess,
-		OffsetsWereReset:              r.FormValue("done") != "",
+		ResetForm:                     newOffsetResetForm(v, resp),
+	}
+	if g.HasHiddenTopics, err = c.hasHiddenTopics(v, resp.GetGroup()); err != nil {
+		return nil, err
 	}
 
 	var all []consumerPosition
-	for _, p := range slices.Concat(resp.GetPositions(), c.unlistedPositions(v, resp.GetPositions())) {
+	for i, p := range slices.Concat(resp.GetPositions(), c.unlistedPositions(v, resp.GetPositions())) {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
 		if p.TotalLag != nil {
 			p.End = p.HighWatermark
@@ -119,16 +158,15 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 		}
 
 		all = append(all, consumerPosition{p})
-		g.TotalLag += p.GetLag()
-		if p.End == nil {
+		isConsumed := i < len(resp.GetPositions()) && !lag.IsNoLongerConsumed(resp, p)
+		switch {
+		case p.End == nil:
 			g.UnavailablePartitions++
-		} else if p.Committed == nil {
-			g.UncommittedPartitions++
-			g.UncommittedLag += p.GetLag()
-		}
-
-		if !slices.Contains(g.Topics, p.GetTopic()) {
-			g.Topics = append(g.Topics, p.GetTopic())
+		case isConsumed:
+			g.TotalLag += p.GetLag()
+		case p.GetLag() > 0:
+			g.UnreadPartitions++
+			g.UnreadRecords += p.GetLag()
 		}
 	}
 
@@ -137,7 +175,7 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	return &pageToRender{
 		templateName: "group",
 		title:        resp.GetGroup(),
-		autoRefresh:  !g.OffsetsWereReset,
+		autoRefresh:  true,
 		templateData: g,
 	}, nil
 }

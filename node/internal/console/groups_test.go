@@ -37,3 +37,23 @@ func TestConsumerGroupsListRunningFirst(t *testing.T) {
 		t.Errorf("the topic's first consumer group = %q, want slow", first)
 	}
 }
+
+func TestOverviewShowsHighestLags(t *testing.T) {
+	var groups []*multiraftv1.ConsumerGroupSummary
+	for i, records := range []int64{20, 739, 2200, 1700, 900, 800, 850, 30} {
+		lagMs := 2e4 * records
+		groups = append(groups, &multiraftv1.ConsumerGroupSummary{
+			Members: uint32(max(0, 2-i)), LagMs: &lagMs, Cause: multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER,
+			Behind: []*multiraftv1.TopicLag{{Topic: "orders", LagMs: lagMs, LagSum: records}},
+		})
+	}
+
+	var got []int64
+	shown, _ := newConsumerLags(groups).mostLaggingConsumerGroups(&visitor{canListAllResources: true})
+	for _, g := range shown {
+		got = append(got, g.RecordLag)
+	}
+	if want := []int64{2200, 1700, 900, 850, 800}; !slices.Equal(got, want) {
+		t.Errorf("lags on the overview = %v, want %v", got, want)
+	}
+}

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"html/template"
 	"maps"
 	"net/http"
@@ -34,14 +33,7 @@ type homePage struct {
 	Events             []clusterEvent
 	Throughput         chart
 	Addresses          clientAddresses
-	CreateTopicForm    topicForm
-}
-
-// laggingConsumerGroup holds a lagging consumer group and the topic in which its lag is highest.
-type laggingConsumerGroup struct {
-	*multiraftv1.ConsumerGroupSummary
-	MostLaggingTopic *multiraftv1.TopicLag
-	RecordLag        int64 // sum over the topics that the visitor may see, in records
+	CreateTopicForm    *formPage
 }
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -53,7 +45,7 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		Health:          c.healthCache.lastResult(),
 		Stats:           c.statsCache.lastResult(),
 		Groups:          c.consumerLagCache.lastResult(),
-		CreateTopicForm: c.defaultTopicForm(),
+		CreateTopicForm: c.newCreateTopicForm(),
 		Addresses:       c.clientAddresses(r),
 	}
 
@@ -75,44 +67,11 @@ func (c *Console) serveTopics(_ http.ResponseWriter, r *http.Request, v *visitor
 	h := homePage{
 		CanSeeAll:       v.canListAllResources,
 		Stats:           c.statsCache.lastResult(),
-		CreateTopicForm: c.defaultTopicForm(),
+		CreateTopicForm: c.newCreateTopicForm(),
 	}
 
 	h.Topics = c.listTopics(r, v, h.Stats.Value, c.consumerLagCache.lastResult().Value)
 	return &pageToRender{templateName: "topics", title: "Topics", autoRefresh: true, templateData: h}, nil
-}
-
-// mostLaggingConsumerGroups returns the first few lagging consumer groups, and the number of
-// consumer groups that are not lagging. It considers only the consumer groups that the visitor may
-// see.
-func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsumerGroup, caughtUp int) {
-	if s == nil {
-		return nil, 0
-	}
-
-	for _, g := range s.Groups {
-		switch {
-		case !v.canSeeConsumerGroup(g.GetGroup()):
-		case g.GetLagMs() < caughtUpLagMsMax:
-			caughtUp++
-		case len(all) < laggingConsumerGroupsShownMax:
-			all = append(all, summarizeLag(g, v))
-		}
-	}
-
-	return all, caughtUp
-}
-
-// summarizeLag summarizes a consumer group's lag in the topics that the visitor may see.
-func summarizeLag(g *multiraftv1.ConsumerGroupSummary, v *visitor) laggingConsumerGroup {
-	sum := laggingConsumerGroup{ConsumerGroupSummary: g}
-	for _, t := range g.GetBehind() {
-		if v.canSeeTopic(t.GetTopic()) {
-			sum.MostLaggingTopic = cmp.Or(sum.MostLaggingTopic, t)
-			sum.RecordLag += max(t.GetLag(), t.GetLagSum()) // an older coordinator has only the maximum
-		}
-	}
-	return sum
 }
 
 // pagedList is one page of a table.
@@ -137,6 +96,7 @@ func (l pagedList[T]) queryWith(name, value string) template.URL {
 	v.Del("page")
 	v.Del("done")
 	v.Del("added")
+	v.Del("repeated")
 	v.Set(name, value)
 	if value == "" {
 		v.Del(name)
@@ -192,38 +152,3 @@ func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) 
 	}
 	return paginate(rows, r, totalRows)
 }
-
-// serveConsumerGroups serves the list of consumer groups, running ones first.
-func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	awaitRefreshes(r.Context(), c.consumerLagCache.refreshIfStale(c),
-		c.trafficCache.refreshIfStale(c))
-	last := c.consumerLagCache.lastResult()
-	query := strings.ToLower(r.FormValue("q"))
-	all := 0
-	var found []laggingConsumerGroup
-
-	if last.Value != nil {
-		for _, g := range last.Value.Groups {
-			if !v.canSeeConsumerGroup(g.GetGroup()) {
-				continue
-			}
-			all++
-			if strings.Contains(strings.ToLower(g.GetGroup()), query) {
-				found = append(found, laggingConsumerGroup{ConsumerGroupSummary: g})
-			}
-		}
-	}
-
-	l := paginate(found, r, all)
-	for i := range l.Rows {
-		l.Rows[i] = summarizeLag(l.Rows[i].ConsumerGroupSummary, v)
-	}
-
-	return &pageToRender{templateName: "groups", title: "Consumer groups", autoRefresh: true, templateData: struct {
-		Groups cachedResult[*consumerLags]
-		List   pagedList[laggingConsumerGroup]
-	}{last, l}}, nil
-}
-
-// StateName returns the display name of the consumer group's state.
-func (b laggingConsumerGroup) StateName() string { return consumerGroupStateNames[b.GetState()] }

@@ -13,7 +13,7 @@ func checkSettingUnits(r *consoleFixture) {
 	r.assertPageContains(400, "the number 7 has no unit", "/create",
 		formValues("name", "units", "partitions", "1", "replicas", "1", "retention", "7"))
 	r.assertPageContains(200, "<dd>90 minutes</dd>", "/create",
-		formValues("name", "units", "request", "units", "partitions", "1", "replicas", "1", "retention", "1h30m"))
+		formValues("name", "units", "partitions", "1", "replicas", "1", "retention", "1h30m"))
 
 	page := r.assertPageContains(200, "unlimited <small>default", "/settings?name=units", nil)
 	if strings.Contains(page, "9223372036854775807") || strings.Contains(page, "604800000") {

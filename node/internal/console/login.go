@@ -60,6 +60,16 @@ func (p *loginPage) toPage(status int) *pageToRender {
 	return &pageToRender{templateName: "login", title: "Log in", templateData: p, httpStatus: status, isLogin: true}
 }
 
+// serveUnauthenticated responds to a request that has failed to authenticate.
+func (c *Console) serveUnauthenticated(w http.ResponseWriter, r *http.Request, v *visitor, err error) {
+	page := c.loginPageFor(w, r, err) // parses the form
+	if nextURL := c.submissions.loginURLAfter(r.Context(), submissionIDOf(r)); nextURL != "" {
+		http.Redirect(w, r, nextURL, http.StatusSeeOther)
+		return
+	}
+	c.render(w, r, v, page)
+}
+
 // loginPageFor returns the page for a request that has failed to authenticate, and sets its headers.
 func (c *Console) loginPageFor(w http.ResponseWriter, r *http.Request, err error) *pageToRender {
 	page := c.newLoginPage(r, errorMessage(err), r.URL.RequestURI())

@@ -3,6 +3,7 @@ package console
 import (
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -26,9 +27,11 @@ func seesCluster(v *visitor) bool { return v.canListAllResources }
 func seesData(v *visitor) bool    { return v.hasDataAndAdminAccess }
 func seesClients(v *visitor) bool { return seesCluster(v) || access.UserFromContext(v.ctx) != "" }
 
+func seesAccess(v *visitor) bool { return seesData(v) && v.authorizer.Sees(v.ctx, acl.ClusterResource) }
+
 var navGroups = []navGroup{
 	{"Cluster", []navLink{
-		{Label: "Overview", Path: "/", subpages: []string{"/create"}},
+		{Label: "Overview", Path: "/"},
 		{Label: "Nodes", Path: "/node", isShownTo: seesCluster},
 		{Label: "Traffic", Path: "/traffic"},
 		{Label: "Replica moves", Path: "/moves", isShownTo: seesCluster},
@@ -36,7 +39,7 @@ var navGroups = []navGroup{
 	{"Data", []navLink{
 		{Label: "Topics", Path: "/topics", subpages: []string{
 			"/topic", "/tail", "/settings", "/edit-setting", "/add-partitions", "/delete-records", "/delete-topic",
-			"/deleted", "/undelete-topic", "/append", "/trace", "/lead", "/record", "/matches",
+			"/deleted", "/undelete-topic", "/append", "/trace", "/lead", "/record", "/matches", "/create",
 		}},
 		{Label: "Schemas", Path: "/schemas", isShownTo: seesData, subpages: []string{"/subject", "/register-schema"}},
 		{Label: "Mirrors", Path: "/mirrors", isShownTo: seesCluster},
@@ -50,10 +53,10 @@ var navGroups = []navGroup{
 		{Label: "Clients", Path: "/clients", isShownTo: seesClients},
 	}},
 	{"Access", []navLink{
-		{Label: "Users", Path: "/users", isShownTo: seesData, subpages: []string{
-			"/create-user", "/set-password", "/delete-user",
+		{Label: "Users", Path: "/users", isShownTo: seesAccess, subpages: []string{
+			"/create-user", "/set-password", "/set-groups", "/delete-user",
 		}},
-		{Label: "ACLs", Path: "/acls", isShownTo: seesData, subpages: []string{"/add-acl", "/remove-acl"}},
+		{Label: "ACLs", Path: "/acls", isShownTo: seesAccess, subpages: []string{"/add-acl", "/remove-acl"}},
 	}},
 }
 

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -18,12 +19,45 @@ func parsePosition(s string, now time.Time) (position.Position, error) {
 		return position.Position{}, nil
 	}
 
-	// Unlike mrctl, the console also takes an offset after "@".
-	p, err := position.Parse(strings.TrimPrefix(s, "@"), now, time.UTC)
+	// Unlike mrctl, the console also takes an offset after "@", and the forms that its pages print.
+	text := removeThousandsSeparators(strings.TrimSuffix(strings.TrimPrefix(s, "@"), " ago"))
+	if at, ok := parseTimeOfDay(text, now); ok {
+		return position.Position{Kind: position.Time, Value: at.UnixMilli()}, nil
+	}
+
+	p, err := position.Parse(text, now, time.UTC)
 	if err != nil {
 		return p, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, positionHelp))
 	}
 	return p, nil
+}
+
+var groupedNumberPattern = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}(,\d{3})+$`)
+
+// removeThousandsSeparators reverses formatNumber. It leaves other text, such as 1,5, unchanged.
+func removeThousandsSeparators(text string) string {
+	if groupedNumberPattern.MatchString(text) {
+		return strings.ReplaceAll(text, ",", "")
+	}
+	return text
+}
+
+// parseTimeOfDay returns the latest time up to now that has the given UTC time of day.
+func parseTimeOfDay(text string, now time.Time) (time.Time, bool) {
+	for _, layout := range []string{"15:04", time.TimeOnly} {
+		clock, err := time.Parse(layout, strings.TrimSuffix(text, " UTC"))
+		if err != nil {
+			continue
+		}
+
+		year, month, day := now.UTC().Date()
+		at := time.Date(year, month, day, clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), time.UTC)
+		if at.After(now) {
+			at = at.AddDate(0, 0, -1)
+		}
+		return at, true
+	}
+	return time.Time{}, false
 }
 
 // captionSuffix returns the position as a suffix for a page's caption. For example, it returns " from

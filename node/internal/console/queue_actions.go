@@ -28,16 +28,33 @@ func (c *Console) pauseQueueAction(isPaused bool) formAction {
 		done = "queue-paused"
 	}
 
-	return formAction{form, func(r *http.Request, v *visitor) (string, error) {
+	return formAction{showForm(form), func(r *http.Request, v *visitor) (string, error) {
 		name := r.FormValue("name")
 		_, err := c.queueClient.AlterQueue(v.ctx, queuecontrol.NewPauseRequest(name, isPaused))
 		return pageURL("/queue", "name", name, "done", done), err
 	}}
 }
 
-func (c *Console) retryQueueAction() formAction {
-	form := queueForm("Retry dead records", "The dead records are delivered again, with all their attempts.")
-	return formAction{form, c.retryDeadRecords}
+func (c *Console) retryQueueForm(r *http.Request, v *visitor) (*formPage, error) {
+	name := r.FormValue("name")
+	resp, err := c.queueClient.DescribeQueue(v.ctx, &multiraftv1.DescribeQueueRequest{Group: name})
+	if err != nil {
+		return nil, err
+	}
+
+	q := summarizeQueue(resp, v)
+	f := &formPage{
+		Title:     "Retry dead records",
+		Subject:   name,
+		Summary:   pluralize(q.Total.GetDead(), "dead record") + " will be delivered again, with all attempts.",
+		Text:      []string{"The retry includes the records that die before you confirm it."},
+		CancelURL: pageURL("/queue", "name", name),
+	}
+
+	if q.UnavailablePartitions > 0 {
+		f.Text = append(f.Text, "The count omits "+pluralize(q.UnavailablePartitions, "unavailable partition")+".")
+	}
+	return f, nil
 }
 
 func (c *Console) retryDeadRecords(r *http.Request, v *visitor) (string, error) {
@@ -52,15 +69,18 @@ func (c *Console) retryDeadRecords(r *http.Request, v *visitor) (string, error) 
 		return "", err
 	}
 
+	var records int64
 	for _, p := range resp.GetPartitions() {
 		if p.GetDead() == 0 && p.GetError() == "" {
 			continue
 		}
 
 		req := &multiraftv1.RetryDeadRecordsRequest{Group: name, TopicId: p.GetTopicId(), Partition: p.GetPartition()}
-		if _, err := c.queueClient.RetryDeadRecords(v.ctx, req); err != nil {
+		retried, err := c.queueClient.RetryDeadRecords(v.ctx, req)
+		if err != nil {
 			return "", fmt.Errorf("the retry stopped at %s/%d: %w", p.GetTopic(), p.GetPartition(), err)
 		}
+		records += retried.GetRecords()
 	}
-	return pageURL("/queue", "name", name, "done", "queue-retried"), nil
+	return pageURL("/queue", "name", name, "done", "queue-retried", "retried", records), nil
 }

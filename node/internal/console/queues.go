@@ -2,21 +2,49 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"net/http"
+	"strconv"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 )
+
+// queueListTimeout bounds the requests for the counts of all listed queues.
+const queueListTimeout = 3 * time.Second
+
+// queueSummary is a queue with the totals of the partitions that the visitor may see.
+type queueSummary struct {
+	Queue                 *multiraftv1.Queue
+	Total                 *multiraftv1.QueuePartition
+	UnavailablePartitions int
+	CanRetry              bool   // the visitor may retry some of the dead records
+	Problem               string // why Total is nil
+}
+
+func summarizeQueue(resp *multiraftv1.DescribeQueueResponse, v *visitor) queueSummary {
+	q := queueSummary{Queue: resp.GetQueue(), Total: &multiraftv1.QueuePartition{}}
+	for _, p := range resp.GetPartitions() {
+		q.addToTotal(p)
+		q.CanRetry = q.CanRetry || p.GetDead() > 0 && v.canReadTopic(p.GetTopic())
+	}
+
+	q.CanRetry = q.CanRetry && v.isOffered("/retry-queue", q.Queue.GetGroup())
+	return q
+}
+
+// IsPaused reports whether the queue's delivery is paused.
+func (q queueSummary) IsPaused() bool { return queuecontrol.IsPaused(q.Queue.GetSettings()) }
 
 // queuePage is the template data of a queue's page.
 type queuePage struct {
-	Queue                 *multiraftv1.Queue
-	Total                 *multiraftv1.QueuePartition
-	Partitions            pagedList[queuePartitionRow]
-	UnavailablePartitions int
-	Backlog               chart
-	IsPaused, CanModify   bool
+	queueSummary
+	Partitions      pagedList[queuePartitionRow]
+	Backlog         chart
+	DeadLetterTopic string // empty if there is none that the visitor may see
 }
 
 type queuePartitionRow struct{ *multiraftv1.QueuePartition }
@@ -32,7 +60,26 @@ func (c *Console) serveQueues(_ http.ResponseWriter, r *http.Request, v *visitor
 		return nil, err
 	}
 
-	list := searchAndPaginate(resp.GetQueues(), r, (*multiraftv1.Queue).GetGroup)
+	rows := make([]queueSummary, len(resp.GetQueues()))
+	for i, queue := range resp.GetQueues() {
+		rows[i].Queue = queue
+	}
+
+	ctx, cancel := context.WithTimeout(v.ctx, queueListTimeout)
+	defer cancel()
+
+	list := searchAndPaginate(rows, r, func(q queueSummary) string { return q.Queue.GetGroup() })
+	async.ForEach(rowsPerPageMax, len(list.Rows), func(i int) {
+		row := &list.Rows[i]
+		req := &multiraftv1.DescribeQueueRequest{Group: row.Queue.GetGroup()}
+		described, err := c.queueClient.DescribeQueue(ctx, req)
+		if err != nil {
+			row.Problem = errorMessage(err)
+			return
+		}
+		*row = summarizeQueue(described, v)
+	})
+
 	return &pageToRender{templateName: "queues", title: "Queues", autoRefresh: true, templateData: list}, nil
 }
 
@@ -42,19 +89,25 @@ func (c *Console) serveQueue(_ http.ResponseWriter, r *http.Request, v *visitor)
 		return nil, err
 	}
 
-	page := queuePage{Queue: resp.GetQueue(), Total: &multiraftv1.QueuePartition{}}
-	page.IsPaused = queuecontrol.IsPaused(page.Queue.GetSettings())
+	page := queuePage{queueSummary: summarizeQueue(resp, v)}
 	page.Backlog = c.charts.queueChart(page.Queue.GetGroup(), v)
-	page.CanModify = v.hasDataAndAdminAccess
+	if name := page.Queue.GetSettings()[share.ConfigDeadLetterTopic]; v.canSeeTopic(name) {
+		page.DeadLetterTopic = name
+	}
 
 	var rows []queuePartitionRow
 	for _, p := range resp.GetPartitions() {
 		rows = append(rows, queuePartitionRow{p})
-		page.addToTotal(p)
+	}
+
+	var noticeDetail string
+	if records, err := strconv.ParseInt(r.FormValue("retried"), 10, 64); err == nil {
+		noticeDetail = "Retried: " + pluralize(records, "record") + "."
 	}
 
 	page.Partitions = paginate(rows, r, len(rows))
 	return &pageToRender{
+		noticeDetail: noticeDetail,
 		templateName: "queue",
 		title:        page.Queue.GetGroup(),
 		autoRefresh:  true,
@@ -62,7 +115,7 @@ func (c *Console) serveQueue(_ http.ResponseWriter, r *http.Request, v *visitor)
 	}, nil
 }
 
-func (q *queuePage) addToTotal(p *multiraftv1.QueuePartition) {
+func (q *queueSummary) addToTotal(p *multiraftv1.QueuePartition) {
 	if p.GetError() != "" {
 		q.UnavailablePartitions++
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,8 @@ type offsetResetPage struct {
 	ResetID                            string // makes a repeated submission of the form harmless
 	Refusal                            string
 	IsFuture                           bool
+	Time                               string // the target as a UTC time, if it is one
+	UncommittedPartitions              int
 	PartitionResets                    []offsetReset
 	RecordsSkipped, RecordsRedelivered int64
 }
@@ -40,17 +43,76 @@ type offsetReset struct {
 // OldOffset returns the committed offset before the reset. CommittedOffset must not be nil.
 func (m offsetReset) OldOffset() int64 { return *m.CommittedOffset }
 
-// OffsetChange returns the new offset minus the committed offset, or 0 if none is committed.
+// OffsetChange returns the number of offsets that the reset skips, or that it repeats if negative.
+// Without a committed offset, all records of the partition count as unread.
 func (m offsetReset) OffsetChange() int64 {
 	if m.CommittedOffset == nil {
-		return 0
+		return m.NewOffset - m.StartOffset
 	}
-	return m.NewOffset - *m.CommittedOffset
+	return m.NewOffset - max(*m.CommittedOffset, m.StartOffset)
 }
 
+// newOffsetResetForm returns the form that leads to the preview, or nil if the visitor may reset the
+// consumer group in none of its topics.
+func newOffsetResetForm(v *visitor, group *multiraftv1.DescribeConsumerGroupResponse) *formPage {
+	var topics []string
+	for _, p := range group.GetPositions() {
+		topics = append(topics, p.GetTopic())
+	}
+
+	topics = slices.DeleteFunc(slices.Compact(topics), func(name string) bool { return !v.canReadTopic(name) })
+	if len(topics) == 0 || !v.isOffered("/reset", group.GetGroup()) {
+		return nil
+	}
+
+	return &formPage{
+		Title:       "Reset offsets",
+		Subject:     group.GetGroup(),
+		IsQuery:     true,
+		SubmitLabel: "Preview reset",
+		SubmitURL:   "/reset",
+		CancelURL:   pageURL("/group", "name", group.GetGroup()),
+		Text: []string{"Enter “start” (or “earliest”), “end” (or “latest”), an offset, a shift from the committed " +
+			"offset (+100, -100), a UTC time, or a duration (15m means 15 minutes ago). A time refers to when the " +
+			"records were stored."},
+		Fields: []formField{
+			{Name: "group", Type: "hidden", Value: group.GetGroup()},
+			{Name: "topic", Label: "Topic", Options: topics},
+			{Name: "partition", Label: "Partition", Type: "number", Placeholder: "all"},
+			{Name: "to", Label: "Reset to", Required: true, Placeholder: "end, 1200, -100, 15m"},
+		},
+	}
+}
+
+// serveOffsetResetPreview shows the preview, or else the form with the error in its input.
 func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	group, err := c.describeConsumerGroup(v, r.FormValue("group"))
+	if err != nil {
+		return nil, err
+	}
+
+	// The body of a refused confirmation has another field "to", so read only the URL.
+	query := r.Clone(r.Context())
+	query.Form = r.URL.Query()
+	page, err := c.previewOffsetReset(query, v, group)
+	if err == nil {
+		return page, nil
+	}
+
+	form := newOffsetResetForm(v, group)
+	if form == nil {
+		return nil, err
+	}
+
+	form.keepInput(query)
+	return form.toPage(r).withRefusal(err), nil
+}
+
+func (c *Console) previewOffsetReset(
+	r *http.Request, v *visitor, group *multiraftv1.DescribeConsumerGroupResponse,
+) (*pageToRender, error) {
 	p := offsetResetPage{
-		Group:     r.FormValue("group"),
+		Group:     group.GetGroup(),
 		Topic:     r.FormValue("topic"),
 		Target:    r.FormValue("to"),
 		Partition: strings.TrimSpace(r.FormValue("partition")),
@@ -68,9 +130,8 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	ctx, cancel := context.WithTimeout(v.ctx, offsetResetPreviewTimeout)
 	defer cancel()
 
-	group, err := c.consumerClient.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: p.Group})
-	if err != nil {
-		return nil, err
+	if to.Kind == position.Time {
+		p.Time = formatTimestampToSecond(to.Value)
 	}
 
 	p.IsFuture = to.IsFuture(time.Now())
@@ -105,6 +166,13 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 			EndOffset:       info.CommittedEnd(),
 		}
 
+		if to.Kind == position.Offset && to.Value > info.GetHighWatermark() {
+			return nil, errOffsetBeyondEnd(to.Value, info)
+		}
+		if m.CommittedOffset == nil {
+			p.UncommittedPartitions++
+		}
+
 		m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to)
 		if err != nil {
 			return nil, err
@@ -121,6 +189,18 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	}
 
 	return &pageToRender{templateName: "reset", title: "Reset offsets of " + p.Group, templateData: p}, nil
+}
+
+// unixMillisMin is a time in 2001. A larger number is more likely a time than an offset.
+const unixMillisMin = 1e12
+
+func errOffsetBeyondEnd(offset int64, p *multiraftv1.PartitionInfo) error {
+	fix := `select one partition, or enter "end" to skip all records`
+	if offset >= unixMillisMin && offset < 10*unixMillisMin {
+		fix = "if the number is a Unix time, enter " + formatTimestamp(offset)
+	}
+	return usageError(fmt.Sprintf("partition %d ends at offset %s, before offset %s: %s",
+		p.GetPartition(), formatNumber(p.GetHighWatermark()), formatNumber(offset), fix))
 }
 
 // resolveOffset converts the position that the user entered to an offset in one partition.
@@ -141,11 +221,11 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 	return partition.Clamp(offset), err
 }
 
-// serveOffsetResetCommit commits the offsets that serveOffsetResetPreview has previewed.
-func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+// resetOffsets commits the offsets that serveOffsetResetPreview has previewed.
+func (c *Console) resetOffsets(r *http.Request, v *visitor) (string, error) {
 	id, err := parseFormInt(r, "topic_id", 1, 1<<62)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 
 	req := &multiraftv1.CommitOffsetsRequest{
@@ -155,17 +235,24 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 	for _, to := range r.PostForm["to"] {
 		o := &multiraftv1.OffsetToCommit{TopicId: uint64(id)}
 		if _, err := fmt.Sscanf(to, "%d:%d", &o.Partition, &o.Offset); err != nil {
-			return nil, usageError(fmt.Sprintf(
+			return "", usageError(fmt.Sprintf(
 				"cannot reset the consumer group's offsets: the target %.40q must have the form PARTITION:OFFSET", to))
 		}
 		req.Offsets = append(req.Offsets, o)
 	}
 
+	// A commit would create a deleted consumer group again. A denial is left to the commit, which audits it.
+	if v.canSeeConsumerGroup(req.GetGroup()) {
+		describe := &multiraftv1.DescribeConsumerGroupRequest{Group: req.GetGroup(), SkipLag: true}
+		if _, err := c.consumerClient.DescribeConsumerGroup(v.ctx, describe); err != nil {
+			return "", err
+		}
+	}
+
 	if _, err := c.consumerClient.CommitOffsets(v.ctx, req); err != nil {
-		return nil, err
+		return "", err
 	}
 
 	c.consumerLagCache.invalidate()
-	http.Redirect(w, r, pageURL("/group", "name", req.GetGroup(), "done", "1"), http.StatusSeeOther)
-	return nil, nil
+	return pageURL("/group", "name", req.GetGroup(), "done", "offsets-reset"), nil
 }

@@ -149,13 +149,14 @@ func (s *clusterSample) throughput(t *metav1.Topic, previous *clusterSample) flo
 	return float64(records) / s.at.Sub(previous.at).Seconds()
 }
 
-// consumerGroupLag returns the total lag of a consumer group and the names of its topics. As on the
-// consumer group's page, a partition without a committed offset or a member counts in full.
+// consumerGroupLag returns the total lag of a consumer group and the names of its topics.
 func (s *clusterSample) consumerGroupLag(name string, meta *metadata.State) (lag float64, topics []string) {
 	measured := s.consumerGroups[name]
 	read := map[uint64]*metav1.Topic{}
 	isKnown := true
-	for g := range measured { // builds a set, so order does not matter
+	for g, records := range measured { // builds a set and a sum, so order does not matter
+		isKnown = isKnown && records >= 0
+		lag += float64(records)
 		if t, _, ok := meta.Partition(raftcore.GroupID(g)); ok {
 			read[t.GetTopicId()] = t
 		} else {
@@ -165,15 +166,6 @@ func (s *clusterSample) consumerGroupLag(name string, meta *metadata.State) (lag
 
 	for _, t := range read { // order does not matter: the names are sorted below
 		topics = append(topics, t.GetName())
-		for _, p := range t.GetPartitions() {
-			records, ok := measured[p.GetGroupId()]
-			if bounds, hasLeader := s.bounds[p.GetGroupId()]; !ok && hasLeader {
-				records, ok = bounds.end-bounds.start, true
-			}
-
-			isKnown = isKnown && ok && records >= 0
-			lag += float64(records)
-		}
 	}
 
 	if !isKnown {

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/registry"
@@ -27,6 +29,8 @@ type subjectPage struct {
 	Base        int // the version that Diff starts from, or 0
 	Diff        []diffLine
 	IsTruncated bool
+	// BaseInput and VersionInput fill the form that compares two versions.
+	BaseInput, VersionInput string
 }
 
 func (c *Console) serveSubjects(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -46,6 +50,27 @@ func (c *Console) serveSubject(_ http.ResponseWriter, r *http.Request, v *visito
 	}
 	defer done()
 
+	page, err := c.compareVersions(r, v)
+	if err != nil && r.FormValue("base")+r.FormValue("version") != "" {
+		// Show the form again, on the page of the latest version. If that fails too, err has the cause.
+		latest := r.Clone(r.Context())
+		latest.Form = url.Values{"name": {r.FormValue("name")}}
+		if page, latestErr := c.compareVersions(latest, v); latestErr == nil {
+			page.BaseInput, page.VersionInput = r.FormValue("base"), r.FormValue("version")
+			return page.toPage().withRefusal(err), nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return page.toPage(), nil
+}
+
+func (p *subjectPage) toPage() *pageToRender {
+	return &pageToRender{templateName: "subject", title: p.Subject, templateData: p}
+}
+
+func (c *Console) compareVersions(r *http.Request, v *visitor) (*subjectPage, error) {
 	shown, err := c.requestedVersion(r, "version", registry.Latest)
 	if err != nil {
 		return nil, err
@@ -70,6 +95,7 @@ func (c *Console) serveSubject(_ http.ResponseWriter, r *http.Request, v *visito
 
 	slices.Reverse(numbers)
 	page := &subjectPage{Version: shown, Versions: paginate(numbers, r, len(numbers))}
+	page.BaseInput, page.VersionInput = strconv.Itoa(base.Number), strconv.Itoa(shown.Number)
 	lines := page.splitLines(shown.Text)
 	page.Source = strings.Join(lines, "\n")
 
@@ -77,7 +103,7 @@ func (c *Console) serveSubject(_ http.ResponseWriter, r *http.Request, v *visito
 		page.Base = base.Number
 		page.Diff = diffLines(withReferences(base, page.splitLines(base.Text)), withReferences(shown, lines))
 	}
-	return &pageToRender{templateName: "subject", title: shown.Subject, templateData: page}, nil
+	return page, nil
 }
 
 func (c *Console) requestedVersion(r *http.Request, field string, fallback int) (_ *registry.Version, err error) {

@@ -56,7 +56,9 @@ type pageLayout struct {
 	Groups       []string // those of the user's groups that have an effect
 	HasPassword  bool     // the user has logged in with a password
 	CanSignOut   bool
-	CanModify    bool
+	CanModify    bool     // the visitor is not limited to the cluster's status
+	Refusal      string   // why the submitted form was refused
+	IsRepeated   bool     // the form that redirected to this page had been submitted before
 	CanSeeAll    bool     // the visitor may see the pages about the whole cluster
 	AutoRefresh  bool     // the page refreshes itself
 	Notice       string   // success message of the action that redirected to this page
@@ -65,7 +67,12 @@ type pageLayout struct {
 	Navigation   []navGroup
 	TopicHeader  *topicHeader
 	Page         any
+
+	visitor *visitor
 }
+
+// Offers reports whether the visitor may execute the action at path on the named object.
+func (l pageLayout) Offers(path, name string) bool { return l.visitor.isOffered(path, name) }
 
 // pageToRender is the result of a page handler: the template to render and its data. A handler that
 // has written its own response returns a nil *pageToRender.
@@ -79,6 +86,13 @@ type pageToRender struct {
 	// noticeDetail and warnings describe the result of the action that redirected to this page.
 	noticeDetail string
 	warnings     []string
+	refusal      string
+}
+
+// withRefusal makes a page with a form show why the form's input was refused.
+func (p *pageToRender) withRefusal(err error) *pageToRender {
+	p.refusal, p.httpStatus, p.autoRefresh = errorMessage(err), httpStatusOf(err), false
+	return p
 }
 
 // pageFunc handles a request of an authenticated visitor.
@@ -128,51 +142,24 @@ func (c *Console) routes() http.Handler {
 		"GET /record":  c.serveRecordDownload,
 		"GET /matches": c.serveMatchDownload,
 		"GET /trace":   c.serveTrace,
-		"GET /reset":   c.serveOffsetResetPreview,
-		"POST /reset":  c.serveOffsetResetCommit,
-		"POST /create": c.serveCreateTopic,
-		"POST /append": c.serveAppend,
-		"POST /lead":   c.serveTransferLeader,
 		"GET /tail":    c.serveTail,
 		"GET /deleted": topics.serveDeletedTopics,
 		"GET /users":   users.serveUsers,
 		"GET /acls":    users.serveACLs,
-
-		"GET /dead-records":  c.serveDeadRecords,
-		"POST /dead-records": c.serveRetrySelected,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(act)))
 	}
 
 	// Map order does not matter.
-	for pattern, a := range map[string]formAction{
-		"POST /edit-setting":   {topics.editSettingForm, topics.editSetting},
-		"POST /add-partitions": {topics.addPartitionsForm, topics.addPartitions},
-		"POST /delete-topic":   {topics.deleteTopicForm, topics.deleteTopic},
-		"POST /delete-records": {topics.deleteRecordsForm, topics.deleteRecords},
-		"POST /undelete-topic": {topics.undeleteTopicForm, topics.undeleteTopic},
-		"POST /delete-group":   {deleteConsumerGroupForm, c.deleteConsumerGroup},
-		"POST /pause-queue":    c.pauseQueueAction(true),
-		"POST /resume-queue":   c.pauseQueueAction(false),
-		"POST /retry-queue":    c.retryQueueAction(),
-		"POST /create-user":    {createUserForm, users.createUser},
-		"POST /set-password":   {users.setPasswordForm, users.setPassword},
-		"POST /delete-user":    {users.deleteUserForm, users.deleteUser},
-		"POST /add-acl":        {addACLForm, users.addACL},
-		"POST /remove-acl":     {removeACLForm, users.removeACL},
-	} {
+	for pattern, a := range c.formActions() {
 		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1),
 			c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
-		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(a.serveSubmission)))
+		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(c.submissionHandler(a))))
 	}
 
 	if c.cfg.Schemas != nil {
 		mux.HandleFunc("GET /schemas", c.pageHandler(requireDataAndAdminAccess(c.serveSubjects)))
 		mux.HandleFunc("GET /subject", c.pageHandler(requireDataAndAdminAccess(c.serveSubject)))
-
-		register := formAction{c.registerSchemaForm, c.registerSchema}
-		mux.HandleFunc("GET /register-schema", c.pageHandler(requireDataAndAdminAccess(register.serveForm)))
-		mux.HandleFunc("POST /register-schema", c.pageHandler(requireDataAndAdminAccess(register.serveSubmission)))
 	}
 
 	mux.HandleFunc("GET /log-in", c.requireAuthorization(c.serveLoginForm))
@@ -226,7 +213,7 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 			return
 		}
 		if err != nil {
-			c.render(w, r, v, c.loginPageFor(w, r, err))
+			c.serveUnauthenticated(w, r, v, err)
 			return
 		}
 
@@ -316,6 +303,8 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 		AutoRefresh:  s.autoRefresh,
 		TopicHeader:  s.topicHeader,
 		Page:         s.templateData,
+		Refusal:      s.refusal,
+		visitor:      v,
 	}
 
 	if !s.isLogin {
@@ -329,6 +318,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 	}
 	if s.httpStatus == 0 {
 		f.Notice = successMessages[r.URL.Query().Get("done")]
+		f.IsRepeated = r.URL.Query().Has("repeated")
 	}
 
 	var b bytes.Buffer
@@ -397,6 +387,10 @@ var httpStatusByGRPCCode = map[codes.Code]int{
 }
 
 func httpStatusOf(err error) int {
+	if remembered, ok := errors.AsType[*submissionError](err); ok {
+		return remembered.httpStatus
+	}
+
 	var usage usageError
 	var denied *access.DeniedError
 	switch code := httpStatusByGRPCCode[status.Code(err)]; {

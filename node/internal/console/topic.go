@@ -3,18 +3,14 @@ package console
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -22,7 +18,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker/inspect"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // topicPage is the template data of a topic's page.
@@ -41,7 +36,8 @@ type topicPage struct {
 	PartitionRows     pagedList[partitionStatus]
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
 	RecordResults     *recordQueryResults // nil if the visitor may not read records
-	ReadDeniedReason  string              // why the visitor may not read records
+	AppendForm        *formPage
+	ReadDeniedReason  string // why the visitor may not read records
 }
 
 // partitionsMax is the maximum number of partitions of a topic.
@@ -98,18 +94,6 @@ func (p partitionStatus) hasLiveMajority() bool {
 	return live > len(p.Replicas)/2
 }
 
-// PartitionNumbers returns the topic's partition numbers as strings, for a form.
-func (p topicPage) PartitionNumbers() []string {
-	all := make([]string, p.Partitions)
-	for i := range all {
-		all[i] = strconv.Itoa(i)
-	}
-	return all
-}
-
-// LastPartition returns the number of the last partition.
-func (p topicPage) LastPartition() int { return p.Partitions - 1 }
-
 // requestedTopic returns the topic that a request names. A visitor without the Describe permission
 // gets the same error whether or not the topic exists. If the request has a topic_id parameter, the
 // topic must have that ID. This keeps an old form or link from affecting a newer topic with the
@@ -147,6 +131,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		IsFollowing:       metadata.IsFollowing(t),
 		WasTiered:         t.GetConfig().GetWasTiered(),
 		SchemaValidation:  describeSchemaValidation(t.GetConfig().GetSettings()),
+		AppendForm:        newAppendForm(t),
 		Throughput:        c.charts.topicChart(t.GetTopicId(), v),
 	}
 
@@ -302,161 +287,25 @@ func formatRetention(cfg *metav1.TopicConfig) string {
 	return age + ", up to " + bytes + " per partition"
 }
 
-// topicForm holds the fields of the form that creates a topic: the defaults, or the user's input
-// after an error.
-type topicForm struct {
-	// RequestID identifies this topic creation, so that submitting the form twice is idempotent.
-	RequestID                                            string
-	Name, Partitions, Replicas, Retention, CleanupPolicy string
-	SubmitError                                          string // error of the previous submission, if any
-}
-
-func (c *Console) defaultTopicForm() topicForm {
-	defaults := settings.DefaultsOf(c.cfg.Meta())
-	form := topicForm{
-		RequestID:  rand.Text(),
-		Partitions: strconv.Itoa(int(defaults.PartitionCount())),
-		Replicas:   strconv.Itoa(int(defaults.ReplicationFactor(max(len(c.liveNodes()), 1)))),
-	}
-
-	if age, _ := defaults.Retention(nil); age > 0 {
-		form.Retention = units.FormatMillis(age.Milliseconds())
-	}
-	return form
-}
-
-func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	err := c.createTopicFromForm(r, v)
-	if err == nil {
-		http.Redirect(w, r, "/topic?"+url.Values{"name": {r.FormValue("name")}}.Encode(), http.StatusSeeOther)
-		return nil, nil
-	}
-
-	s, failed := c.serveHome(w, r, v)
-	if failed != nil {
-		return nil, failed
-	}
-
-	again := s.templateData.(homePage)
-	again.CreateTopicForm = topicForm{
-		rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"),
-		r.FormValue("retention"), r.FormValue("cleanup"), errorMessage(err),
-	}
-	return &pageToRender{
-		templateName: s.templateName,
-		title:        "Cannot create the topic",
-		templateData: again,
-		httpStatus:   httpStatusOf(err),
-	}, nil
-}
-
-// createTopicFromForm creates the topic that the submitted form describes.
-func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
-	partitions, err := parseFormInt(r, "partitions", 1, partitionsMax)
-	if err != nil {
-		return err
-	}
-
-	replicas, err := parseFormInt(r, "replicas", 1, 7)
-	if err != nil {
-		return err
-	}
-
-	retention, err := parseRetentionField(r)
-	if err != nil {
-		return err
-	}
-
-	policy := cmp.Or(r.FormValue("cleanup"), metadata.DeletePolicy)
-	_, bytes := settings.DefaultsOf(c.cfg.Meta()).Retention(map[string]string{topicsetting.CleanupPolicy: policy})
-
-	var settings []*multiraftv1.TopicSetting
-	if policy == metadata.CompactPolicy && retention > 0 {
-		return usageError(
-			"the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
-	} else if policy != metadata.DeletePolicy {
-		settings = []*multiraftv1.TopicSetting{{Name: topicsetting.CleanupPolicy, Value: &policy}}
-	}
-
-	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
-	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{
-		Name:       r.FormValue("name"),
-		Partitions: uint32(partitions),
-		Replicas:   uint32(replicas),
-		RequestId:  id[:],
-		Settings:   settings,
-		Retention:  &multiraftv1.Retention{RetentionMs: retention.Milliseconds(), RetentionBytes: bytes},
-
-		// The form starts with the defaults, so only another value is a choice.
-		ExactReplicas:   strconv.Itoa(int(replicas)) != c.defaultTopicForm().Replicas,
-		InheritedLimits: metadata.RetentionLimits,
-	})
-	if err == nil {
-		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
-	}
-	return err
-}
-
-// parseRetentionField returns the retention time of a new topic, or 0 for unlimited.
-func parseRetentionField(r *http.Request) (time.Duration, error) {
-	text := strings.TrimSpace(r.FormValue("retention"))
-	if text == "" {
-		return 0, nil
-	}
-
-	retention, err := units.ParseRetentionTime(text)
-	if err != nil {
-		return 0, usageError(fmt.Sprintf("invalid retention %.40q: %v", text, err))
-	}
-	return retention, nil
-}
-
 // numberFieldLabels holds the wording that errors use for the visible number fields.
 var numberFieldLabels = map[string]string{
 	"partition":  "the partition",
+	"node":       "the node",
+	"version":    "the version",
+	"base":       "the version",
 	"partitions": "the number of partitions",
 	"replicas":   "the replication factor",
 }
 
 // parseFormInt parses an integer form field and checks its range. An empty field is 0.
 func parseFormInt(r *http.Request, field string, minValue, maxValue int64) (int64, error) {
-	n, err := strconv.ParseInt(cmp.Or(strings.TrimSpace(r.FormValue(field)), "0"), 10, 64)
+	text := removeThousandsSeparators(strings.TrimSpace(r.FormValue(field)))
+	n, err := strconv.ParseInt(cmp.Or(text, "0"), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
 		return 0, usageError(fmt.Sprintf("%s must be a number from %d to %d, not %.40q",
 			cmp.Or(numberFieldLabels[field], "the field "+field), minValue, maxValue, r.FormValue(field)))
 	}
 	return n, nil
-}
-
-func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	number, err := parseFormInt(r, "partition", 0, 1<<31-1)
-	if err != nil {
-		return nil, err
-	}
-
-	to, err := parseFormInt(r, "node", 0, 1<<62)
-	if err != nil {
-		return nil, err
-	}
-
-	if r.FormValue("topic_id") != "" {
-		if _, err := c.requestedTopic(r, v); err != nil {
-			return nil, err
-		}
-	}
-
-	name := r.FormValue("topic")
-	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{
-		Topic:     name,
-		Partition: uint32(number),
-		NodeId:    uint64(to),
-	}); err != nil {
-		return nil, err
-	}
-
-	c.statsCache.invalidate()
-	http.Redirect(w, r, pageURL("/topic", "name", name, "tab", partitionsTab), http.StatusSeeOther)
-	return nil, nil
 }
 
 var errTooManyReads = errors.New("the web console is serving too many record reads; try again")

@@ -251,3 +251,45 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 
 	return pageURL("/topic", "name", resp.GetName(), "done", "topic-undeleted"), nil
 }
+
+// transferLeaderForm is the form behind the buttons on a topic's tab Partitions.
+func (c *Console) transferLeaderForm(r *http.Request, v *visitor) (*formPage, error) {
+	t, err := c.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+
+	return &formPage{
+		Title:     "Transfer leadership",
+		Subject:   t.GetName(),
+		SubmitURL: topicURL("/lead", t),
+		CancelURL: pageURL("/topic", "name", t.GetName(), "tab", partitionsTab),
+		Fields: []formField{
+			{Name: "partition", Label: "Partition", Type: "number", Required: true},
+			{Name: "node", Label: "Node of the new leader", Type: "number", Required: true},
+		},
+	}, nil
+}
+
+func (c *Console) transferLeader(r *http.Request, v *visitor) (string, error) {
+	number, partitionErr := parseFormInt(r, "partition", 0, math.MaxInt32)
+	node, nodeErr := parseFormInt(r, "node", 0, 1<<62)
+	if err := cmp.Or(partitionErr, nodeErr); err != nil {
+		return "", err
+	}
+
+	if r.FormValue("topic_id") != "" {
+		if _, err := c.requestedTopic(r, v); err != nil {
+			return "", err
+		}
+	}
+
+	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
+	req := &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(node)}
+	if _, err := c.adminClient.TransferLeader(v.ctx, req); err != nil {
+		return "", err
+	}
+
+	c.statsCache.invalidate()
+	return pageURL("/topic", "name", name, "tab", partitionsTab, "done", "leader-transferred"), nil
+}

@@ -1,7 +1,9 @@
 package console
 
 import (
+	"html/template"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
@@ -20,9 +22,13 @@ const (
 
 // topicHeader is the template data of the heading, actions and tabs that a topic's pages share.
 type topicHeader struct {
-	Name, Tab        string
-	ID               uint64
-	Partition        string // the selected partition, or empty for all
+	Name, Tab      string
+	ID             uint64
+	Partition      string // the selected partition, or empty for all
+	partitionCount int
+	// Query names the topic and holds the search, so that the search survives a visit to another tab.
+	Query            template.URL
+	HasSearch        bool
 	CanRead          bool
 	CanDeleteRecords bool // false for a topic that rejects the deletion of records
 }
@@ -30,13 +36,26 @@ type topicHeader struct {
 func newTopicHeader(r *http.Request, v *visitor, t *metav1.Topic, tab string) *topicHeader {
 	keepsEveryKey := t.GetConfig().GetCompacting() && !metadata.CleanupPolicyOf(t.GetConfig()).Delete
 	return &topicHeader{
-		Name:             t.GetName(),
-		Tab:              tab,
-		ID:               t.GetTopicId(),
-		Partition:        r.FormValue("partition"),
+		Name:           t.GetName(),
+		Tab:            tab,
+		ID:             t.GetTopicId(),
+		Partition:      r.FormValue("partition"),
+		partitionCount: len(t.GetPartitions()),
+		Query: encodeQuery("name", t.GetName(), "partition", r.FormValue("partition"), "from", r.FormValue("from"),
+			"find", r.FormValue("find"), "filter", r.FormValue("filter")),
+		HasSearch:        r.FormValue("find") != "" || r.FormValue("filter") != "",
 		CanRead:          v.canReadTopic(t.GetName()),
 		CanDeleteRecords: !metadata.IsFollowing(t) && !keepsEveryKey,
 	}
+}
+
+// PartitionNumbers returns the topic's partition numbers as strings, for a form.
+func (h *topicHeader) PartitionNumbers() []string {
+	all := make([]string, h.partitionCount)
+	for i := range all {
+		all[i] = strconv.Itoa(i)
+	}
+	return all
 }
 
 // requestedTopicTab returns the tab of /topic to show.

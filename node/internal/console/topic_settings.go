@@ -48,6 +48,7 @@ func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settin
 		return nil, err
 	}
 
+	isEditable := v.isOffered("/edit-setting", t.GetName())
 	for i := range settings.KafkaTopicSettings {
 		s := &settings.KafkaTopicSettings[i]
 		value, isSet := s.EffectiveValue(properties)
@@ -58,10 +59,13 @@ func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settin
 			IsSet:        isSet,
 		}
 
-		if v.hasDataAndAdminAccess && (s.Support != settings.Unsupported || row.IsSet) {
+		if isEditable && (s.Support != settings.Unsupported || row.IsSet) {
 			row.EditURL = topicURL("/edit-setting", t, "setting", s.Name)
 		}
-		if s.IsListed(properties) {
+
+		// Kafka clients get the settings that Kafka lacks only once they are set. Of those, the console
+		// omits only Redpanda's aliases.
+		if s.IsListed(properties) || s.Support == settings.TakesEffect && !strings.HasPrefix(s.Name, "redpanda.") {
 			rows = append(rows, row)
 		}
 	}

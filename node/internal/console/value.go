@@ -51,6 +51,9 @@ func formatValue(b []byte) displayValue {
 		if indented := indentJSON(b); indented != "" {
 			v.Kind = "JSON"
 			v.Expanded = indented
+		} else if v.Truncated && isJSONContainer(b) {
+			v.Kind = "JSON"
+			v.Expanded = indentJSONPrefix(truncateUTF8(b, expandedValueBytesMax))
 		} else if len(b) <= previewBytesMax && !bytes.ContainsAny(b, "\n\t") {
 			v.Expanded = ""
 		}
@@ -91,6 +94,46 @@ func indentJSON(b []byte) string {
 		return ""
 	}
 	return out.String()
+}
+
+func isJSONContainer(b []byte) bool {
+	b = bytes.TrimSpace(b)
+	return len(b) > 0 && (b[0] == '{' || b[0] == '[') && json.Valid(b)
+}
+
+// indentJSONPrefix indents the start of a valid JSON text, which json.Indent would reject.
+func indentJSONPrefix(b []byte) string {
+	var out []byte
+	var depth int
+	var inString, isEscaped bool
+	breakLine := func() { out = append(append(out, '\n'), bytes.Repeat([]byte("  "), depth)...) }
+
+	for _, c := range b {
+		switch {
+		case inString:
+			out = append(out, c)
+			inString, isEscaped = isEscaped || c != '"', !isEscaped && c == '\\'
+		case len(out) > 4*expandedValueBytesMax:
+			return string(out)
+		case c == '{' || c == '[':
+			out = append(out, c)
+			depth++
+			breakLine()
+		case c == '}' || c == ']':
+			depth--
+			breakLine()
+			out = append(out, c)
+		case c == ',':
+			out = append(out, c)
+			breakLine()
+		case c == ':':
+			out = append(out, ": "...)
+		case c > ' ':
+			out = append(out, c)
+			inString = c == '"'
+		}
+	}
+	return string(out)
 }
 
 // storedRecord is a record with the time at which the partition leader stored it.

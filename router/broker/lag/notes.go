@@ -238,7 +238,7 @@ func (w *Tracker) HealthNotes() (notes []*multiraftv1.HealthReason, omittedCount
 	var all []*lagFinding
 	for _, g := range groups {
 		all = append(all, lagFindingsOf(g, func(p *multiraftv1.ConsumerPosition) bool {
-			return shouldReportLag(p) && !isNoLongerConsumed(g, p)
+			return shouldReportLag(p) && !IsNoLongerConsumed(g, p)
 		})...)
 	}
 	return findingsToHealthNotes(all)

@@ -88,7 +88,7 @@ func (w *Tracker) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupRe
 // topic.
 func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	for _, p := range g.GetPositions() {
-		if p.LagMs == nil || isNoLongerConsumed(g, p) {
+		if p.LagMs == nil || IsNoLongerConsumed(g, p) {
 			continue
 		}
 		if n := len(all); n == 0 || all[n-1].Topic != p.GetTopic() {
@@ -109,9 +109,9 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	return all
 }
 
-// isNoLongerConsumed reports whether a running consumer group stopped consuming a partition long ago, for
+// IsNoLongerConsumed reports whether a running consumer group stopped consuming a partition long ago, for
 // example because it switched to another topic. A group without members may have crashed instead.
-func isNoLongerConsumed(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.ConsumerPosition) bool {
+func IsNoLongerConsumed(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.ConsumerPosition) bool {
 	return len(g.GetMembers()) > 0 && p.GetMemberId() == "" &&
 		time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > partitionAbandonTimeout
 }
@@ -130,7 +130,9 @@ func (w *Tracker) Backlogs(meta *metadata.State) []*multiraftv1.Backlog {
 			}
 
 			records := int64(-1)
-			if p.TotalLag != nil {
+			if IsNoLongerConsumed(g, p) {
+				records = 0
+			} else if p.TotalLag != nil {
 				records = p.GetTotalLag()
 			}
 			b.GroupIds = append(b.GroupIds, t.GetPartitions()[p.GetPartition()].GetGroupId())

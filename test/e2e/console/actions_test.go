@@ -265,9 +265,9 @@ func (r *fixture) consumerGroupActions() []consoleAction {
 
 	const preview = "/reset?group=billing&topic=events"
 	return []consoleAction{
-		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "Offsets reset.",
+		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "The offsets were reset.",
 			committed(5, 8)},
-		{"reset all partitions", preview + "&to=latest", nil, nil, "Reset offsets", "Offsets reset.",
+		{"reset all partitions", preview + "&to=latest", nil, nil, "Reset offsets", "The offsets were reset.",
 			committed(20, 20)},
 		{"delete a consumer group", "/group?name=billing", []string{"Delete consumer group"},
 			map[string]string{"confirm": "billing"}, "Delete consumer group", "was deleted.", func() bool {

@@ -115,9 +115,9 @@ func (r *fixture) waitForChart(text string) {
 
 func (r *fixture) checkCharts() {
 	r.openPage(r.url(3, "/group?name="+queryEscape(injectedHTML)))
-	r.waitForText("Total lag: 1,040 records.")
-	r.waitForText("in 2 partitions without a committed offset")
-	r.waitForChart("Latest: 1,040 records.")
+	r.waitForText("Total lag: 150 records.")
+	r.waitForText("890 unread records in 2 partitions")
+	r.waitForChart("Latest: 150 records.")
 	r.checkMarkupIsText("group-chart")
 
 	r.openPage(r.url(3, "/queue?name="+queryEscape("jobs"+injectedHTML)))

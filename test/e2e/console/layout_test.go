@@ -2,8 +2,11 @@ package console
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -71,7 +74,24 @@ func TestLayoutOfEveryPage(t *testing.T) {
 	r := newFixture(t, true)
 	r.addSampleData()
 	r.addSampleUsers()
+	r.createDeadJobs(2)
 	r.actAs(loginAs("root", rootPassword))
+
+	// These pages show only recent traffic.
+	for _, p := range [][3]string{
+		{"traffic", "/traffic", "Busiest partitions"},
+		{"topic-activity", "/topic?name=orders&tab=activity", "Latest producers and consumers"},
+		{"topic-list-traffic", "/topics", " ago"},
+		{"clients", "/clients", "grpc-go/"},
+	} {
+		ctx := metadata.AppendToOutgoingContext(r.ctx, "multiraft-client-id", strings.Repeat("checkout_service", 4))
+		_, err := r.client.AppendOnce(ctx, "orders", 0, client.Record{Value: make([]byte, 100_000)})
+		must(t, err)
+		r.openPage(r.url(1, p[1]))
+		r.waitForText(p[2])
+		r.checkLayout(p[0])
+	}
+
 	for _, p := range []struct{ name, path, link string }{
 		{"settings", "/settings?name=orders", ""},
 		{"edit-setting", "/edit-setting?name=orders&setting=retention.ms", ""},
@@ -81,14 +101,15 @@ func TestLayoutOfEveryPage(t *testing.T) {
 		{"deleted", "/deleted", ""},
 		{"undelete-topic", "/deleted", "Undelete"},
 		{"topic-partitions", "/topic?name=orders", "Partitions"},
-		{"topic-activity", "/topic?name=orders", "Activity"},
 		{"tail", "/tail?name=orders", ""},
 		{"users", "/users", ""},
 		{"create-user", "/create-user", ""},
 		{"set-password", "/users", "Change password"},
 		{"delete-user", "/users", "Delete"},
 		{"acls", "/acls", ""},
-		{"clients", "/clients", ""},
+		{"queues", "/queues", ""},
+		{"retry-queue", "/retry-queue?name=mailer", ""},
+		{"set-groups", "/users", "Change groups"},
 		{"remove-acl", "/acls", "Remove"},
 		{"delete-group", "/delete-group?name=billing", ""},
 		{"reset", "/reset?group=billing&topic=orders&to=latest", ""},

@@ -353,7 +353,7 @@ evaluates the ACLs even when authorization is disabled.
 					Kind:      asked.GetKind(),
 					Name:      name,
 					Host:      from,
-					MemberOf:  groupNames(memberOf),
+					MemberOf:  accessspec.GroupNames(memberOf),
 				})
 				if err != nil {
 					return err

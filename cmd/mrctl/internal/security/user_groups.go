@@ -2,11 +2,9 @@ package security
 
 import (
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/accessspec"
 )
 
 func newUserGroupsCommand(o *cli.Options) *cobra.Command {
@@ -28,7 +27,7 @@ Put a group name that contains a comma in double quotes.`,
 		Example: cli.FormatExamples("mrctl user groups billing payments,audit", "mrctl user groups billing --none"),
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			groups, err := parseGroupLists(args[1:])
+			groups, err := accessspec.ParseGroups(strings.Join(args[1:], "\n"))
 			if err == nil && none != (len(groups) == 0) {
 				err = errors.New("give either the user's groups or --none")
 			}
@@ -54,27 +53,6 @@ Put a group name that contains a comma in double quotes.`,
 
 	cmd.Flags().BoolVar(&none, "none", false, "remove the user from all groups")
 	return cmd
-}
-
-// parseGroupLists splits each argument as a flag with a list would.
-func parseGroupLists(args []string) ([]string, error) {
-	r := csv.NewReader(strings.NewReader(strings.Join(args, "\n")))
-	r.FieldsPerRecord, r.TrimLeadingSpace = -1, true
-	lists, err := r.ReadAll()
-	if err != nil {
-		return nil, fmt.Errorf("invalid list of groups: %w", err)
-	}
-	return groupNames(slices.Concat(lists...)), nil
-}
-
-// groupNames removes white space and the prefix Group: from each name, and omits empty names.
-func groupNames(typed []string) (names []string) {
-	for _, text := range typed {
-		if name := strings.TrimPrefix(strings.TrimSpace(text), "Group:"); name != "" {
-			names = append(names, name)
-		}
-	}
-	return names
 }
 
 func formatGroups(groups []string) string { return output.DashIfEmpty(strings.Join(groups, ",")) }

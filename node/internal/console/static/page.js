@@ -1,66 +1,119 @@
-// Refreshes the web console section by section, polls the live tail, continues a record search, and
-// focuses the search box when "/" is pressed. Everything except the live tail also works without
-// this script.
+// Refreshes the web console in place, polls the live tail, continues a record search, and focuses
+// the search box when "/" is pressed. Everything except the live tail also works without this script.
 "use strict";
 
 const every = 5000;
-let heard = Date.now();
+const main = document.querySelector("main"), stale = document.getElementById("stale");
+let updatedAt = Date.now();
 
-// busy reports whether the user is typing, selecting text or using a form in the section.
-function busy(section) {
-  const chosen = getSelection();
-  return section.contains(document.activeElement) && document.activeElement.matches("input, select, textarea") ||
-    !chosen.isCollapsed && section.contains(chosen.anchorNode) || section.querySelector("details[open] form");
+function isEdited(field) {
+  if (field.matches("select")) return field.selectedIndex !== Math.max(0, [...field.options].findIndex((o) => o.defaultSelected));
+  return field.type === "checkbox" ? field.checked !== field.defaultChecked : field.value !== field.defaultValue;
 }
 
-// replace swaps in the new section. It preserves which <details> elements are open, the scroll
-// position and the focus.
-function replace(old, young) {
-  const open = new Set([...old.querySelectorAll("details[open]")].map((d) => d.id));
-  for (const d of young.querySelectorAll("details")) d.open = open.has(d.id);
-  const at = old.contains(document.activeElement) ? [...old.querySelectorAll("a, button, summary")].indexOf(document.activeElement) : -1;
-  const scrolled = [...old.querySelectorAll(".scroll")].map((s) => s.scrollLeft);
-  old.replaceWith(young);
-  young.querySelectorAll(".scroll").forEach((s, i) => { s.scrollLeft = scrolled[i] || 0; });
-  if (at >= 0) young.querySelectorAll("a, button, summary")[at]?.focus({ preventScroll: true });
+function hasInput(node) {
+  return node instanceof Element && [...node.querySelectorAll("input, select, textarea")].some(isEdited);
 }
 
-// load fetches a page. If the node does not respond, it shows a banner and returns null.
+// discard removes a node that is gone, except for the forms in it that hold the user's input.
+function discard(node) {
+  if (!hasInput(node)) node.remove();
+  else if (!node.matches("form")) [...node.childNodes].filter((child) => child.nodeName !== "SUMMARY").forEach(discard);
+}
+
+// childrenByKey identifies each child by its ID, name or link, and otherwise by its position among
+// similar children.
+function childrenByKey(parent) {
+  const children = new Map(), counts = new Map();
+  for (const node of parent.childNodes) {
+    const named = node.nodeName === "TR" ? node.querySelector("[id]") ?? node.querySelector("a") : node;
+    const identity = named?.getAttribute?.("id") ?? named?.getAttribute?.("name") ?? named?.getAttribute?.("action") ??
+      (node.nodeName === "TR" ? named?.getAttribute("href") : node.nodeName === "OPTION" ? node.value : "");
+    const kind = node.nodeName + " " + identity;
+    counts.set(kind, (counts.get(kind) ?? 0) + 1);
+    children.set(kind + " " + counts.get(kind), node);
+  }
+  return children;
+}
+
+// update changes only what differs between the two nodes. Input, the focus, selected text, scroll
+// positions and expanded details therefore survive, and the refresh never has to wait for the user.
+function update(old, young) {
+  // A form keeps its ID, so that the node recognizes a second submission.
+  if (old === stale || old.name === "form_id" || old.isEqualNode(young)) return;
+  if (!(old instanceof Element)) return void (old.data = young.data);
+
+  const chosen = old.matches("select") && isEdited(old) ? old.selectedOptions[0] : null;
+  for (const name of new Set([...old.getAttributeNames(), ...young.getAttributeNames()])) {
+    if (name === "open" || old.getAttribute(name) === young.getAttribute(name)) continue;
+    if (young.hasAttribute(name)) old.setAttribute(name, young.getAttribute(name));
+    else old.removeAttribute(name);
+  }
+
+  const present = childrenByKey(old), wanted = childrenByKey(young);
+  for (const [key, node] of present) if (!wanted.has(key) && node !== stale && node !== chosen) discard(node);
+  let previous = null;
+  for (const [key, model] of wanted) {
+    const node = present.get(key) ?? model;
+    if (node !== model) update(node, model);
+    const next = () => previous ? previous.nextSibling : old.firstChild;
+    // Moving a node would take the focus from it, so move the nodes before it instead.
+    if (node.contains(document.activeElement)) while (next() !== node) old.append(next());
+    else if (next() !== node) old.insertBefore(node, next());
+    previous = node;
+  }
+  if (chosen) chosen.selected = true;
+}
+
+// showPause says why the page is not being updated.
+function showPause(cause, advice = "") {
+  stale.hidden = false;
+  stale.querySelector("b").textContent = cause.replace(/\.?$/, ".");
+  stale.querySelector("span").textContent =
+    `The refresh is paused. The data below was last updated ${Math.round((Date.now() - updatedAt) / 1000)} s ago. ${advice}`;
+}
+
+// load fetches a page. After a failure that can pass, it shows the cause and returns null.
 async function load(url, timeout) {
-  let loaded = null;
+  let status, page;
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(timeout) });
-    if (response.status < 500) loaded = { status: response.status, page: new DOMParser().parseFromString(await response.text(), "text/html") };
-  } catch { /* reported by the banner below */ }
-  const stale = document.getElementById("stale");
-  stale.hidden = loaded !== null;
-  if (loaded) heard = Date.now();
-  stale.querySelector("span").textContent = Math.round((Date.now() - heard) / 1000) + " s";
-  return loaded;
+    status = response.status;
+    page = new DOMParser().parseFromString(await response.text(), "text/html");
+  } catch {
+    showPause("This node is not responding", "Open the web console of another node to see the current state.");
+    return null;
+  }
+  if (status >= 500 || status === 429) {
+    showPause(page.getElementById("error")?.textContent ?? `The request failed with status ${status}: ${page.body.textContent.trim().slice(0, 200)}`);
+    return null;
+  }
+  if (page.querySelector("[data-login]") && hasInput(main)) {
+    // A reload leads to the login, but would discard what the user has typed.
+    showPause("Your session has ended", "Log in again in a new tab.");
+    return null;
+  }
+  stale.hidden = true;
+  updatedAt = Date.now();
+  return { status, page };
 }
 
 // isRejected reports whether the node has refused a request for a lasting reason, such as a deleted
 // topic or a revoked permission. It then replaces the page's content with the error.
 function isRejected(loaded) {
-  if (!loaded || loaded.status === 200 || loaded.status === 429) return false;
-  if (loaded.page.querySelector("[data-login]")) {
-    // The session has ended. A reload leads to the login, but would discard what the user has typed.
-    const fields = [...document.querySelectorAll("form[method=post] :is(input, textarea)")];
-    if (fields.some((field) => field.value !== field.defaultValue)) return false;
-    location.reload();
-    return true;
-  }
-  document.querySelector("main").replaceWith(loaded.page.querySelector("main") ?? loaded.page.body.textContent);
+  if (!loaded || loaded.status === 200) return false;
+  const content = loaded.page.querySelector("main");
+  if (loaded.page.querySelector("[data-login]")) location.reload();
+  else if (content) update(main, content);
+  else showPause(loaded.page.body.textContent.trim(), "Reload the page.");
   return true;
 }
 
 async function live() {
-  const loaded = document.hidden ? null : await load(location.href, every);
+  const loaded = document.hidden ? null : await load(location.href, 2 * every);
   if (isRejected(loaded)) return;
-  for (const section of loaded?.page.querySelectorAll("section[id]") ?? []) {
-    const old = document.getElementById(section.id);
-    if (old && !busy(old) && old.outerHTML !== section.outerHTML) replace(old, document.adoptNode(section));
-  }
+  const content = loaded?.page.querySelector("main");
+  if (content) update(main, content);
   setTimeout(live, every);
 }
 
@@ -71,14 +124,14 @@ let paused = false;
 async function pollTail() {
   const loaded = paused || document.hidden ? null : await load(tail.dataset.next, 2 * every);
   if (isRejected(loaded)) return;
-  const update = loaded?.page.getElementById("tail");
-  if (update && !paused) {
+  const polled = loaded?.page.getElementById("tail");
+  if (polled && !paused) {
     const body = tail.querySelector("tbody");
     // After a failed read, the node can send a record again.
-    body.prepend(...[...update.querySelectorAll("tbody tr")].filter((row) => !document.getElementById(row.querySelector("details")?.id ?? "")));
+    body.prepend(...[...polled.querySelectorAll("tbody tr")].filter((row) => !document.getElementById(row.querySelector("details")?.id ?? "")));
     while (body.rows.length > tailRowsMax) body.deleteRow(-1);
-    document.getElementById("problems").replaceChildren(...update.querySelector("#problems").children);
-    tail.dataset.next = update.dataset.next;
+    document.getElementById("problems").replaceChildren(...polled.querySelector("#problems").children);
+    tail.dataset.next = polled.dataset.next;
   }
   setTimeout(pollTail, tailEvery);
 }
@@ -119,7 +172,7 @@ async function continueSearch(run) {
     }
     const step = loaded?.page.getElementById("search");
     if (!step) {
-      search.querySelector(".what").textContent = "The search has paused, because the node did not respond.";
+      search.querySelector(".what").textContent = "The search has paused, because a request failed.";
       return setSearchRunning(false);
     }
     const unfilterable = document.getElementById("unfilterable"); // keeps the first reason
@@ -142,7 +195,7 @@ if (search?.dataset.next) {
 
 const selectAll = document.getElementById("select-all");
 if (selectAll) {
-  const boxes = [...document.getElementsByName("record")];
+  const boxes = [...document.getElementsByName("record")].filter((box) => !box.disabled);
   selectAll.parentElement.hidden = false;
   selectAll.form.addEventListener("change", (e) => {
     if (e.target === selectAll) for (const box of boxes) box.checked = selectAll.checked;
