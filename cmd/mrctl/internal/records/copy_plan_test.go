@@ -26,7 +26,7 @@ func TestCopyPlanLetsOnlySafeEndsMove(t *testing.T) {
 			Partitions: []*multiraftv1.PartitionInfo{{HighWatermark: 9}},
 		}
 
-		got, err := c.limitToCommitted([]offsetRange{{from: 2, to: test.to}}, source)
+		got, err := c.limitToCommitted([]offsetRange{{from: 2, to: test.to}}, source, source)
 		if err != nil || fmt.Sprint(got) != test.want {
 			t.Errorf("limitToCommitted(%+v) = %v, %v, want %s", test, got, err, test.want)
 		}
