@@ -214,7 +214,10 @@ func TestBucketSwapUnderRunningNodeLosesNothing(t *testing.T) {
 		c, swap := startClusterWithSwap(t)
 		c.offloadOnThirdNode()
 
+		// The copy also misses a change of the metadata.
 		swap(c.copyBucket())
+		_, _, err := c.CreateTopic(c.ctx, "later", 1, 1)
+		must(t, err)
 		c.offloadOnThirdNode()
 		if n := len(c.objects()); n != 2 {
 			t.Fatalf("the shared bucket has %d objects, want 2", n)

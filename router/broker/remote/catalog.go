@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -182,5 +183,7 @@ func (m *Monitor) awaitCatalog() error {
 			break
 		}
 	}
-	return errCatalogOutdated
+
+	// A copy of the bucket never gets the stamp. The check then makes another node take over.
+	return cmp.Or(m.storage.CheckShared(), errCatalogOutdated)
 }
