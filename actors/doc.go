@@ -63,6 +63,9 @@
 // The traces and replicaMetrics types only observe, and never affect behavior. With a [Watch], a
 // consumer waits for a change without waking an idle replica.
 //
+// The components stay in this package, because a split would export about 70 private names, and
+// would separate steps whose order is the safety argument.
+//
 // # Retention safety
 //
 // A leader needs two things before it deletes records. The first is the time, which

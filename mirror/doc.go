@@ -10,6 +10,14 @@
 // Promote and Check read both clusters with an inspector (inspect.go), and pass the facts to package
 // safety, as the copier does with its own.
 //
+// # Promotion and repair
+//
+// After a promotion, retention is on hold within a time and a size. A check of committed offsets
+// would miss consumers that store theirs elsewhere, and an unlimited hold could fill the disks.
+//
+// Resync replaces a topic instead of truncating it. Partitions then need no command that removes
+// committed records, and the old topic can be undeleted.
+//
 // # Packages
 //
 // The commands and the copier do not import each other. They run in different processes, and share

@@ -29,6 +29,10 @@
 // rejects appends from clients. When space is nearly exhausted, the node also rejects entries
 // replicated by leaders and deletes its reserve file.
 //
+// A new cluster waits for no timeout. Until a node is ready, it calls dispatch.Core.AdvanceStartup,
+// which takes the steps that otherwise wait for a tick. Faster ticks would be simpler, but would
+// shorten the election timeout just when the first fsyncs are slow.
+//
 // # Goroutines
 //
 // The long-lived goroutines are the disk space monitor, those of the peer transport (one per peer

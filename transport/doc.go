@@ -35,6 +35,9 @@
 // A stream that lags moves to a relay too (stream_lag.go). Snapshots and forwarded calls follow the
 // route of the stream, and use a relay if they cannot (side_route.go).
 //
+// A caller names the target of a relay by its node ID, so a relay connects only to peers. A relay
+// uses only its direct links, so there are no loops.
+//
 // # Encoding
 //
 // A frame is a protobuf message, but encodeFrame and frameDecoder handle its common fields without

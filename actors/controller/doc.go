@@ -19,6 +19,12 @@
 // A replica moves only to a node on which it fits (see package diskspace). The controller reserves
 // the space of every move (space.go), including an operator's move ([SpaceRequest]).
 //
+// The controller demotes a node whose network is slow (slow_nodes.go). It goes by round-trip times
+// and TCP retransmissions, because replica lag would blame a slow leader's healthy followers. It
+// compares a node's busy links and traffic with those of the others, because any node is slow at
+// the limit of its network card. The demoted node transfers its leaderships itself, because it may
+// have no link to the controller.
+//
 // The controller stores nothing on disk. After a failover, the new controller rebuilds its state
 // from the metadata and from new status reports. The controller also runs in the deterministic
 // simulator, so it reads no clock, starts no goroutine and does no I/O.

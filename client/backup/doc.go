@@ -122,8 +122,10 @@
 // record that a consumer group had consumed. The manifest stores the offsets with their partition,
 // limited to the offset range that was copied.
 //
-// Restore commits the offsets after all records have been restored, and only in the restored topics.
-// It fails if a consumer group has members. Repeating a finished restore keeps the groups' progress.
+// Restore commits the offsets after all records have been restored, and only in the restored
+// topics. It fails if a consumer group has members. Repeating a finished restore keeps the groups'
+// progress. Until a restore is marked as finished, repeating it sets the offsets again, because a
+// consumer that started too early may have committed the end of the partition.
 //
 // # Queues
 //

@@ -6,4 +6,7 @@
 //
 // For quotas, it defines the entities that can have one, the limits, and Kafka's order of precedence.
 // It also converts them to and from the gRPC API.
+//
+// The byte rates of users are stored in the user's record, apart from the other quotas, because
+// release 0.6.0 reads them there, also after a rollback.
 package accessspec

@@ -23,4 +23,19 @@
 //
 // The package reads no clock, proposes nothing and starts no goroutine. Package actors/cleaner
 // runs it.
+//
+// # Differences from Kafka
+//
+// No empty batch is stored, and a batch ends at its last surviving record. Kafka keeps empty
+// batches to rebuild producer state. Here the state machine holds that state, and some clients
+// handle empty batches badly.
+//
+// The partition's last record stays because Kafka Connect and Kafka Streams read until their
+// position reaches the end offset. Without empty batches, only a record gets them there.
+//
+// Ages use append times, by the clocks of a majority. Producers choose record timestamps freely,
+// and one wrong clock must not remove tombstones early.
+//
+// A topic has a compacting flag besides its cleanup policy. Releases up to 0.2.0 promised to keep
+// all records of topics with the policy "compact", so an upgrade must not compact them.
 package compaction

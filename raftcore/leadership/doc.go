@@ -6,6 +6,10 @@
 // balances only among those. A demoted node and ElectLeaders apply the same rule, so they never
 // undo a plan.
 //
+// Balancing searches for chains of transfers, because single transfers get stuck when the fullest
+// and the emptiest node share no partition. Even counts per topic take precedence over traffic:
+// counts are exact and known immediately, so noise never changes what that rule wants.
+//
 // # Why transfers stop
 //
 // Each transfer, or chain of transfers, lowers one of these sums and raises no earlier one:

@@ -82,6 +82,13 @@
 // the partition is pinned (rebalancing.go). RackLayout decides whether a Raft group would lose its
 // majority with one rack.
 //
+// # Retention defaults
+//
+// A topic stores its retention defaults apart from its own settings, and they only rise. Looking up
+// the current default would let one mistyped value delete records in every topic. Copying the
+// default into retention.ms would not prevent that, because declarative tools reset the settings
+// that they do not manage.
+//
 // # Changing a command's behavior
 //
 // During a rolling upgrade, old and new builds apply the same commands and must reach the same

@@ -97,8 +97,24 @@
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also
 // never removes the last record, unless that is a marker or belongs to an aborted transaction.
 //
+// Truncating past a replaced pack matters because a backlog or a minimum lag would otherwise keep
+// every generation of packs. Emptying the pack's entry instead would make the replicas' logs
+// differ.
+//
 // A batch with AppendOptions.KeepOffsets can also leave gaps in the offset index. A batch's offsets
 // are therefore always counted by its last offset delta, and not by its record count.
+//
+// # Copied batches
+//
+// A restore and a mirror append batches at their own offsets instead of importing packs, because
+// the normal append path already validates batches and recognizes retries. A mirror fills a
+// trailing gap with a KindSkip command, which a read turns into a marker, because consumers commit
+// the offset after the source's last marker.
+//
+// A copied batch's original append time goes into the offset index, but not into the log time.
+// Everything that depends on the age of records then works unchanged, while producer state and
+// tombstones expire by the real time. A row has one time, so batches with different original times
+// go into different Raft entries.
 //
 // # Tiered storage
 //
@@ -121,6 +137,11 @@
 // retention and compaction stop there. Read omits aborted batches itself, using an index of aborted
 // transactions, whereas Kafka leaves that to the client. Packs hold neither aborted batches nor
 // markers, so that index covers only the part of the log that is not compacted yet.
+//
+// A read scans the index from its own offset until it has every transaction that overlaps its
+// records. Omitted batches count against its byte limit, which bounds the work. If a Kafka fetch
+// omits batches and has none to return, it gets a commit marker at the last omitted offset, so that
+// the client's position advances.
 //
 // # Searching by record timestamp
 //

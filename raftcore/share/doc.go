@@ -15,6 +15,10 @@
 //	prefix|subscription ID               epoch, end offset and Totals
 //	prefix|subscription ID|first offset  one Range
 //
+// As part of the partition, the state needs no share coordinator, moves with snapshots, and rolls
+// back together with the log. Dead records are an outbox: a missing or unavailable dead-letter
+// topic delays dead letters, and loses none.
+//
 // # Spilled ranges
 //
 // Retries, scheduled jobs and dead records each have a window of ranges in memory. The leader proposes
@@ -28,11 +32,17 @@
 // command that loads it carries its state. That happens shortly before the range is due, and before
 // any other change of its offsets. A spillTurn keeps the reads and changes of a subscription apart.
 //
+// The price is one more Raft write when a distant job is stored, and one when it is nearly due.
+// While any spilled job is delayed, retention treats every offset from the first spilled job on as
+// delayed. It then needs only the bounds in the header, and can keep records longer, but never
+// shorter.
+//
 // # Locks
 //
 // Leader serves requests during one Raft term, and keeps locks in memory. Acquiring and renewing
 // write nothing, so after a failover the locked records are delivered again, with the same attempt
-// number. Before a planned transfer, HandOver sends the locks through the log.
+// number. Before a planned transfer, HandOver sends the locks through the log. HandOver sends only
+// the locks of receipts, because Kafka consumers discard their records when the leader changes.
 //
 // Acknowledged offsets stay held until their command is applied. A Leader has one command in
 // flight, and merges the changes that arrive meanwhile into the next one.

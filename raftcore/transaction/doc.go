@@ -35,10 +35,17 @@
 // permanently because of that state, it confirms its leadership through its log or with ReadIndex,
 // because a deposed leader's state is out of date.
 //
+// A transaction's number consists of the coordinator's Raft term and a counter. The producer epoch
+// cannot serve as the number, because version 1 reuses it.
+//
 // A participant receives the end commands of one transactional ID in order. It may not begin the
 // next transaction until it has confirmed them. In version 1, the coordinator also waits for that
 // confirmation before it adds the participant to the next transaction. Both transactions have the
-// same epoch, so the new writes would otherwise join the old transaction.
+// same epoch, so the new writes would otherwise join the old transaction. The request waits on the
+// node meanwhile, because an error would cost the client a back-off in every transaction.
+//
+// An operator aborts a whole transaction, at its coordinator. Aborting it in one partition would
+// break atomicity.
 //
 // # After a disaster recovery
 //

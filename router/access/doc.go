@@ -19,5 +19,16 @@
 // They present a certificate bound to their node ID, and act on behalf of the callers whose
 // requests they forward.
 //
+// No client may gain a permission that it was denied by leaving something out. A token without the
+// groups claim therefore gets the deny ACLs of all groups, because a user can often choose the
+// scopes that produce the claim. Deleting a user copies its groups' deny ACLs to its name, because
+// its certificate stays valid. A forwarded call carries all of the token's groups, because a stream
+// can outlast a new deny ACL.
+//
+// A cluster with ACLs and without authorization counts as preparing them. An upgrade, a restore and
+// turning authorization off then need no migration, and cannot hide unenforced ACLs. While
+// preparing, a node remembers requests instead of decisions, so that a new ACL clears its finding
+// immediately.
+//
 // The package is protocol-neutral and starts no goroutine.
 package access

@@ -45,6 +45,10 @@
 // Before it calls Appender or Reader, the adapter must register the request with
 // Broker.CallTracker. The other operations register their requests themselves.
 //
+// A client must declare that it accepts gaps in the offsets, and otherwise gets OFFSET_GAP. The
+// error is not OFFSET_OUT_OF_RANGE, because such clients attribute that to retention and skip
+// ahead.
+//
 // # Errors
 //
 // A failed operation returns a reason.Error. request.ClassifyError is the only place that classifies

@@ -26,6 +26,20 @@
 // The message types and error codes come from franz-go's kmsg and kerr. A record batch passes from
 // the producer to its Raft entry, and from there to consumers, without re-encoding.
 //
+// # Deferred reads
+//
+// A fetch from a backlog begins its response once it has read 256 KiB, and reads each further
+// partition just before it sends it (fetch_deferred.go). A response that has begun cannot carry an
+// error, so the connection closes if a record turns out to be corrupt, deleted or moved. The node
+// then reads that topic beforehand for broker.DeferralPause, and the client's retry gets the error.
+// The same pause follows a size that transaction markers have made inexact, so topics with
+// transactions gain little.
+//
+// # Expired logins
+//
+// No timer closes a connection when its login ends, because a lost response makes a producer
+// duplicate its records. Readers check the login before each read instead.
+//
 // # Memory limits
 //
 // A request is read only when the connection's receive budget has space for it, and holds that

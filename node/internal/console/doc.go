@@ -18,6 +18,12 @@
 // executes the action on POST. Every action is offered only to a visitor with its permission, acts
 // once for each displayed form (submissions.go), and shows a refused form again with its input.
 //
+// "Sign in" is a link, and an expired page uses the header Refresh, because the policy form-action
+// 'self' blocks a redirect to the provider after a form. The callback starts another sign-in only
+// when the user reloads the page "No permission", so that a wrong setting shows an error and does
+// not loop. Only a password login may change its password, because a password would outlast the
+// certificate or token that set it.
+//
 // The only script, static/page.js, refreshes a page in place, continues a record search, selects
 // all dead records of a page, and polls for new records on the live tail page. Everything else works
 // without JavaScript.

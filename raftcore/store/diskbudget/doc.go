@@ -11,4 +11,8 @@
 // than usual, it therefore pauses between its steps, unless it is urgent or a consumer waits for it.
 //
 // Client writes and cached reads never pass through the budget.
+//
+// A read first tries the page cache (RWF_NOWAIT), and waits for the budget only after a miss. On a
+// file system without that flag, every read counts as a miss. Pebble's own reads and compactions
+// are outside the budget.
 package diskbudget

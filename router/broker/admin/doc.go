@@ -7,4 +7,8 @@
 // [Local]. Neither method needs a change in package broker.
 //
 // The protocol adapters check the ACLs before they call an operation.
+//
+// A request for many topics, users or quotas makes up to 64 concurrent calls to the metadata
+// leader, so that each item keeps its own permission check, audit line and error. Commands that
+// arrive together share a Raft entry.
 package admin

@@ -6,6 +6,7 @@
 // replica are not lost.
 //
 // The Tracker keeps three things: totals by topic and by user for the metrics, recent rates by
-// partition, and the time at which each client has last used a topic. The node stores those times in
-// the cluster's metadata.
+// partition, and the time at which each client has last used a topic. The node stores those times
+// in the cluster's metadata. A file on each node would be lost with the node, and a write to the
+// partition would wake it.
 package traffic

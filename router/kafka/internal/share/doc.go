@@ -6,6 +6,9 @@
 // owns record locks, whereas membership only gives a consumer its list of partitions. A change of
 // coordinator therefore interrupts no delivery.
 //
+// Every member gets every partition. There is thus no rebalance, and a stuck member keeps no
+// partition from the others.
+//
 // [Admin] serves the admin requests for share groups and their offsets. Only a group's coordinator does
 // so, because only it knows the members. Package groups calls it for ListGroups and DeleteGroups. Group
 // configs are in package admin.
