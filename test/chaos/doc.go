@@ -61,6 +61,7 @@
 //   - groups: A cluster runs 1,000 Raft groups (-groups) with three replicas. The result is the
 //     time to create and to quiesce them, their memory and idle CPU use, the restart time, and the
 //     failover time while they are quiesced.
+//   - nodes: 24 nodes with 200 idle partitions must hold no election.
 //
 // These scenarios run each node in its own network namespace, with TLS and ACLs. They require root.
 //
@@ -76,6 +77,9 @@
 //     take half a second, and health must name the node.
 //   - steady: Two clusters run under load (-steady-time), one with a zone 80 ms away. No node may be
 //     demoted.
+//   - zone-cut: Two racks of nine nodes are cut apart. Health must name one fault, and can-stop
+//     must approve every node of the third rack but the last.
+//   - hot, overload: Producers saturate equal network cards, or the CPUs. No node may be demoted.
 //
 // The other scenarios' load is `mrbench append --verify`, which reads everything back at the end and measures
 // stalls: periods in which records were in flight but none was acknowledged, for one partition or
@@ -85,4 +89,21 @@
 // are franz-go. It sets no thresholds on timings, except where stated above, because all
 // processes share the CPUs and the disk of one machine. Results go to stdout and progress to
 // stderr. Data and logs are kept after a failure or with -keep.
+//
+// The scenarios grow and zones fail if the file system is more than 90% full, because the
+// controller then moves only nearly empty replicas.
+//
+// # Cold scenario
+//
+// The scenario needs about 8 GiB of memory. Each node has --memory 256MiB, 32 MiB of page cache and
+// 20 MiB of its own caches. Six franz-go producers send 280 batches per second (2.4 MB/s), with
+// records of 100 B, 1 KB or 16 KiB, to permanent and expiring topics. There are six phases: quiet,
+// follower down, follower returns, records expire, consumer replays, and node replaced. Each lasts
+// a sixth of the time, or until its event has ended. Node 3 is killed before the second and the
+// last phase, and the next 3 s count as a failover, in which a write may wait for 10 s.
+//
+// The scenario also fails if a node rejects a write other than to redirect it, if an event takes
+// five minutes, or if a catch-up or the replay has read too little from the volumes to be uncached.
+// Each phase prints the produce p99 and its ratio to that of the quiet phase. The goal is a ratio
+// of at most 3, which the scenario does not enforce.
 package main

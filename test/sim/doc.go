@@ -111,6 +111,53 @@
 //	                     write lock, with commits and crashes between its steps
 //	history/             the clients' responses are consistent with the final log
 //
+// The simulator overwrites reused memory as soon as a real node could: outgoing frames, their
+// buffers, and the record batch of an append once its replica has replied.
+//
+// # Injected faults
+//
+//	network  lost, duplicated, delayed and reordered frames; broken connections
+//	nodes    crashes, restarts, and a mix of old and new builds
+//	racks    power loss or disconnection of a rack; changed and removed labels
+//	disks    lost unsynced writes, failed writes, corruption, full disks, loss of a majority
+//
+// A disk caches 16, 64 or 256 blocks, and none after a restart. An actor may make 16 uncached reads
+// per message, including 3 index rows. The disk budget is not simulated.
+//
+// In a quarter of the seeds, the cluster starts at the previous release's cluster version, and
+// finalizes the upgrade under faults.
+//
+// # Scenarios
+//
+// Every seed runs the standard scenario, and a part of the seeds also runs each of these. The
+// violations of a separate simulation start with its name, such as "queues:". The digest covers the
+// mirror, registry, queue and tiering scenarios only in a run with their flag.
+//
+//	Scenario           Seeds  Not covered
+//	transactions       1/3    expiry of transactional IDs, upgrades, disaster recovery,
+//	                          journaled disks, joins, drains
+//	racks              1/12   improvements that need a chain of moves; delays in freeing space
+//	replacement        1/5    the catch-up probe
+//	latency            1/5    faults
+//	cut link           1/4    relays, pings and the Kafka protocol, which test/network runs
+//	scripted faults    1/4    combinations of faults
+//	quiesced reads     all    membership changes
+//	mirror             1/2    compression, --existing, compaction and retention in the mirror,
+//	                          capping offsets at the cut, loss of all replicas; a source that
+//	                          loses its tail inside a transaction, or over 16 compacted offsets
+//	registry           1/2    HTTP, schema languages, restores, promotions
+//	queues             1/3    the Kafka protocol, ACLs, pauses of a failing worker, restores,
+//	                          setting changes, added partitions, delays, acknowledgements that
+//	                          need several commands
+//	tiering            1/2    the section cache, the S3 client, a node with another bucket, an
+//	                          object that is lost after its commit
+//	small disks        1/6    manual moves, coordinators, Pebble's files
+//	store maintenance  1/3    (runs one store without a cluster; the flag -store selects it)
+//
+// The transaction, mirror, registry and queue scenarios have no corruption, and no clock that is
+// wrong by years. A test fails if the first seeds never reach an event such as a compaction pass or
+// an abort, because its checks would then pass trivially.
+//
 // # Mutations
 //
 // Each file planted/*.bug is a change to the product's source that breaks one invariant. The

@@ -6,5 +6,6 @@
 // data that is too large or too slow for the fixtures of test/compat/stored.
 //
 // The package contains only tests. They need the old binaries, which `make test-upgrade` builds
-// from this repository's history.
+// from this repository's history. They therefore need a full clone. The tests of full disks need
+// root, and are skipped without it.
 package upgrade

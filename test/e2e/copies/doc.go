@@ -7,4 +7,8 @@
 //
 // The test uses only the public APIs, and shares no logic with the routes. "make test-copies" runs 300
 // seeds, and "make test-copies SEED=17" repeats one.
+//
+// The test injects no faults, and has no dead-letter topics, Protobuf schemas or Apache Kafka
+// source. TestComparisonsFindOmittedState and the mutations in test/sim/planted/copies check that
+// it notices missing state.
 package copies

@@ -6,5 +6,10 @@
 // `make test-apps` compiles each one into bin/apps/NAME and runs the tests, which are skipped
 // otherwise. To add an application, add its directory and a test that uses package harness.
 //
+// Kafka Streams must restore its state from compacted changelogs after it and a leader are killed.
+// With exactly-once processing, Kafka Streams, Flink and Kafka Connect must deliver each value once
+// after they and their transaction coordinator are killed. Spring Boot must work with only the
+// permissions that the manual gives it.
+//
 // The package imports no product code.
 package apps

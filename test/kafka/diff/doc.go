@@ -33,5 +33,22 @@
 // accepted.yaml lists it. Aborted batches are removed from Kafka's Fetch responses first, as a
 // consumer would remove them.
 //
+// Epochs and generations are compared by their relation to the previous value, and a coordinator's
+// assignments by their number per topic. If two error codes differ, the other fields of that item
+// are not reported. If only one cluster accepts a change, the rest of the script is skipped and
+// counted.
+//
+// Each entry of accepted.yaml has a reason, which "make gen" copies to the manual. The default run
+// fails if no script shows a listed difference, unless the entry depends on timing.
+//
+// The test takes the requests and versions from multiraftd's ApiVersions response, and fails if any
+// of them was never compared. A new request type therefore needs a generator in plan.go, or
+// scenarios that send each of its versions. For a version that Kafka has removed, Kafka receives
+// its oldest version, and the test converts the response.
+//
+// Kafka runs with multiraftd's defaults where a broker setting can provide them (servers.go).
+// multiraftd moves leaders from a minute after its start, so the test replaces that cluster before
+// then.
+//
 // The test does not compare requests that ACLs deny, TLS, quota enforcement or timing.
 package main

@@ -1,6 +1,5 @@
 // Command survival checks that Kafka clients continue after operational events wherever they do on
-// Apache Kafka. Run it with `make test-survival`. docs/internals/client-survival.md has the
-// method and the results.
+// Apache Kafka. Run it with `make test-survival`. README.md has the method and the results.
 //
 // A trial is one event on a new three-node cluster of one system, with all clients running. A cell
 // is one role of one client in a trial. This program makes all decisions. Each client library runs

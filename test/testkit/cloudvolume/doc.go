@@ -6,6 +6,9 @@
 // reads never reach that process. A flush is free, because a cloud volume acknowledges only durable
 // writes.
 //
+// The chaos scenarios and the benchmarks use a latency of 1 ms, 3,000 IOPS and 125 MB/s. Five times
+// per second, the volume evicts the oldest file data from the page cache, down to a given limit.
+//
 // The child is a copy of the calling program, so main or TestMain must first call [ServeIfChild].
 // The child unmounts the volume if its parent dies. The package needs root, /dev/fuse, mkfs.ext4,
 // losetup and Linux 6.5.

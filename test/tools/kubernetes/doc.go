@@ -1,6 +1,5 @@
 // Package kubernetes tests the Helm chart on a real Kubernetes control plane with simulated
-// machines. `make test-kubernetes` runs it as root. docs/internals/testing.md lists what is real,
-// what is simulated and what is not tested.
+// machines. `make test-kubernetes` runs it as root.
 //
 // A scenario is a parallel test. [Start] gives it a namespace with restricted Pod Security, and
 // machines that only this namespace uses:
@@ -19,6 +18,28 @@
 //
 // If a scenario fails, it prints its pods, its events and the end of each container's log. With
 // ARGS=-artifacts, the full logs are kept in bin/_artifacts. SHORT=1 selects only TestRollingUpgrade.
+//
+// Most scenarios take their commands and values from docs/kubernetes.md, and a full run fails if it
+// has not used every code block of that page. A run has its own network, PID and mount namespaces,
+// so it cannot reach another cluster. It needs micromamba and a full clone, but no container
+// runtime.
+//
+// # Coverage
+//
+// These parts are real: etcd, the API server of Kubernetes 1.34 with admission and RBAC, the
+// scheduler, the controllers, Helm 4.2, kubectl, and the binding of volumes. The binaries run as
+// chrooted processes with the pod's user and a read-only root, each in its own network namespace.
+//
+// These are simulated: the kubelet, DNS, Services and load balancers, the provisioner of volumes,
+// the deletion of a lost machine's pods, and Argo CD's check before a sync.
+//
+// These are not tested:
+//
+//   - other Kubernetes versions, and unreachable machines that return
+//   - Helm 3, Argo CD, cert-manager and the Prometheus Operator
+//   - building the image, CPU and memory limits, seccomp, and running as PID 1
+//   - NetworkPolicy, DNS caching and cloud load balancers
+//   - CSI drivers, attach delays and disk latency
 //
 // # Commands
 //

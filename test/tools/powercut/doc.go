@@ -14,6 +14,9 @@
 // interrupts the sealing and merging of files, or the conversion of an earlier release's data. In
 // multiraftd-reusing, it tears the writes to segments that overwrite deleted ones.
 //
+// A round is shorter than the 30 s after which Linux writes dirty pages, so Kafka without fsync can
+// lose all its records.
+//
 // A record counts as lost if it was acknowledged but is missing, and as duplicated ("Doubled" in
 // the table) if it appears twice. Records that were in flight may or may not appear. The command
 // exits with 1 if multiraftd loses or duplicates a record, or if a round fails or is interrupted.
