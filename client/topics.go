@@ -64,8 +64,8 @@ type NewTopic struct {
 	// InheritedLimits names the limits in Retention that are copies of the cluster-wide defaults, as
 	// "retention.ms" or "retention.bytes". They rise when those defaults are raised.
 	InheritedLimits []string
-	// Settings holds Kafka topic configs by name; docs/kafka.md lists the supported ones. The call
-	// fails with [InvalidArgument] for an unsupported config.
+	// Settings holds Kafka topic configs by name; docs/kafka-reference.md lists the supported ones.
+	// The call fails with [InvalidArgument] for an unsupported config.
 	Settings map[string]string
 	// FirstOffsets holds the offset of the first record of each partition. If it is nil, all
 	// partitions start at 0. The call fails with [ErrFirstOffsets] if the topic was created with
@@ -159,8 +159,8 @@ func (c *Client) AlterTopic(
 // TopicChange holds the changes for [Client.AlterTopicWith]. A zero field changes nothing.
 type TopicChange struct {
 	Retention RetentionChange
-	// Settings holds the Kafka topic configs to set, by name; docs/kafka.md lists the supported
-	// ones. ResetSettings names the configs that return to their defaults.
+	// Settings holds the Kafka topic configs to set, by name; docs/kafka-reference.md lists the
+	// supported ones. ResetSettings names the configs that return to their defaults.
 	Settings      map[string]string
 	ResetSettings []string
 	// Compacting turns compaction on or off, like [Client.SetCompaction]. If it is nil, compaction

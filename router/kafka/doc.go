@@ -40,6 +40,15 @@
 // No timer closes a connection when its login ends, because a lost response makes a producer
 // duplicate its records. Readers check the login before each read instead.
 //
+// # Differences from Kafka
+//
+// docs/kafka-reference.md lists the responses that differ. In addition:
+//
+//   - A Fetch with a replica ID is treated as a consumer's. Only the leader serves ListOffsets, even
+//     for the debugging replica ID -2.
+//   - The response to a producer whose state a partition has lost depends on the client library
+//     (client_library.go, resend_tracker.go).
+//
 // # Memory limits
 //
 // A request is read only when the connection's receive budget has space for it, and holds that

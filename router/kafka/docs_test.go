@@ -14,7 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-var updateDocs = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
+const referencePage = "../../docs/kafka-reference.md"
+
+var updateDocs = flag.Bool("update", false, "regenerate the tables in docs/kafka-reference.md and docs/permissions.md")
 
 // checkDocTable checks that the table with the given header in a documentation page has exactly the
 // given rows. With -update, it rewrites the table instead.
@@ -56,7 +58,7 @@ func TestDocsKafkaListsSupportedAPIs(t *testing.T) {
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), versions)
 	}
-	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
+	checkDocTable(t, referencePage, "| Request | Versions |\n|---|---|\n", want.String())
 }
 
 // mandatoryACLOps returns the ACL operations that a request type always requires. It omits the
@@ -129,5 +131,5 @@ func TestDocsKafkaListsTopicConfigs(t *testing.T) {
 			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)
 		}
 	}
-	checkDocTable(t, "../../docs/kafka.md", "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
+	checkDocTable(t, referencePage, "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
 }

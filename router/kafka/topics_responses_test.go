@@ -63,7 +63,7 @@ func (c *cluster) wantCreateTopicsResult(
 }
 
 // The topic administration APIs must return the same responses as Apache Kafka 4.4, except where
-// docs/kafka.md lists a difference.
+// docs/kafka-reference.md lists a difference.
 func TestTopicAdminResponses(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

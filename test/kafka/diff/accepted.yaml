@@ -1,11 +1,11 @@
 # The deliberate differences between the responses of multiraftd and of Apache Kafka. Any other
 # difference fails make test-kafka-diff. After a change to this file, run make gen to update
-# docs/kafka.md.
+# docs/kafka-reference.md.
 #
 # An entry has a reason, which is written for users and describes both behaviors, and one case for
 # each field that differs. A case has these keys:
 #
-#   request       the name of the request, as in docs/kafka.md
+#   request       the name of the request, as in docs/kafka-reference.md
 #   versions      3, 3-7 or 3+
 #   field         the field as the test prints it, with the key of each list item in brackets
 #   kafka         Kafka's value as the test prints it

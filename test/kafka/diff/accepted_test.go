@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var updateDocs = flag.Bool("update", false, "regenerate the table of differences in docs/kafka.md")
+var updateDocs = flag.Bool("update", false, "regenerate the table of differences in docs/kafka-reference.md")
 
 func TestDocsKafkaListsDifferences(t *testing.T) {
-	const page, header = "../../../docs/kafka.md", "| Requests | Difference |\n|---|---|\n"
+	const page, header = "../../../docs/kafka-reference.md", "| Requests | Difference |\n|---|---|\n"
 	list, err := parseAcceptedDifferences(acceptedDifferencesYAML)
 	if err != nil {
 		t.Fatal(err)

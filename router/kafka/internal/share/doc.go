@@ -14,4 +14,15 @@
 // configs are in package admin.
 //
 // The delivery state lives in raftcore/share. This package starts no goroutine.
+//
+// # Differences from Kafka
+//
+//   - ShareFetch responds as soon as it has a record. It ignores MinBytes and BatchSize, and returns
+//     one batch even if MaxBytes is 0.
+//   - Kafka halves the batch of a record that fails repeatedly. Here the record is delivered alone
+//     only for its last attempt.
+//   - When a session's connection breaks, each of its locked records loses an attempt. None does if
+//     the consumer opens the session again on the same connection, or releases the record in the
+//     request that closes the session.
+//   - Only Kafka share consumers count as members when an admin request needs an empty group.
 package share

@@ -35,10 +35,11 @@ func namesIn(t *testing.T, glob, pattern string) (names []string) {
 }
 
 // TestTableCoversAllRequests checks that each Kafka request and each RPC is either timed or excused.
-// It reads the table in docs/kafka.md, which a test in router/kafka compares with supportedAPIs.
+// It reads the table in docs/kafka-reference.md, which a test in router/kafka compares with
+// supportedAPIs.
 func TestTableCoversAllRequests(t *testing.T) {
 	t.Parallel()
-	kafkaRequests := namesIn(t, "docs/kafka.md", "(?m)^\\| `([A-Z]\\w+)` \\| \\d+(?: to \\d+)? \\|$")
+	kafkaRequests := namesIn(t, "docs/kafka-reference.md", "(?m)^\\| `([A-Z]\\w+)` \\| \\d+(?: to \\d+)? \\|$")
 	rpcs := namesIn(t, "proto/multiraft/v1/*.proto", rpcPattern)
 	rpcs = append(rpcs, namesIn(t, "proto/multiraft/*/v1/*.proto", rpcPattern)...)
 	served := append(kafkaRequests, convert(rpcs, func(name string) string { return rpcPrefix + name })...)
