@@ -76,19 +76,13 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 	return broker
 }
 
-var propertiesBlockPattern = regexp.MustCompile("(?s)# MirrorMaker 2 configuration\n.*?```properties\n(.*?)```")
-
 func (f *fixture) startMirrorMaker(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/mirror.md")
+	documented, err := os.ReadFile("mm2.properties")
 	testkit.Must(t, err)
-	documented := propertiesBlockPattern.FindSubmatch(page)
-	if documented == nil {
-		t.Fatal("docs/mirror.md has no MirrorMaker 2 configuration")
-	}
 
 	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd
 	// rejects. Remove that exclusion, because one test needs MirrorMaker to copy the setting.
-	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
+	properties := bytes.Replace(documented, []byte(", "+rejectedSetting), nil, 1)
 	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","),
 		strings.Join(f.target.Addrs, ","))
 
