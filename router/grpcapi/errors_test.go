@@ -68,7 +68,7 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 	}
 
 	for name := range rows {
-		if !strings.Contains(name, ".") && reason.FromName(name) == reason.Unspecified {
+		if reason.FromName(name) == reason.Unspecified {
 			t.Errorf("docs/errors.md lists the unknown error reason %s, want only defined reasons", name)
 		}
 	}

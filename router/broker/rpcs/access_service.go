@@ -12,88 +12,75 @@ import (
 var accessService = newService("AccessService", []*RPC{
 	{
 		Name:      "CreateUser",
-		Purpose:   "Creates a [user](authentication.md) from salted SCRAM credentials.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.InvalidArgument, reason.UserExists, reason.AuthorizationOff),
-		Audit:     auditWith(createUserActions, "user, ACL", audit.CreateUser, audit.AddACL),
+		Audit:     auditWith(createUserActions, audit.CreateUser, audit.AddACL),
 	},
 	{
 		Name:      "AlterUser",
-		Purpose:   "Changes a user's password, quota or groups.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Alter, "cluster", authorizeAlterUser)},
 		Reasons:   leaderReasons(reason.InvalidArgument, reason.UnknownUser),
-		Audit: auditWith(alterUserActions, "user, or cluster for the default quota",
-			audit.SetPassword, audit.SetQuota, audit.SetGroups),
+		Audit:     auditWith(alterUserActions, audit.SetPassword, audit.SetQuota, audit.SetGroups),
 	},
 	{
 		Name:      "AlterQuota",
-		Purpose:   "Sets or removes limits of a user, a client ID or both.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.AlterConfigs)},
 		Reasons:   leaderReasons(reason.InvalidArgument),
-		Audit:     auditWith(alterQuotaActions, "user, or cluster for the other quotas", audit.SetQuota),
+		Audit:     auditWith(alterQuotaActions, audit.SetQuota),
 	},
 	{
 		Name:      "DeleteUser",
-		Purpose:   "Deletes a user and the user's allow ACLs and quotas.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.UnknownUser),
-		Audit: auditAs("delete-user", "user",
+		Audit: auditAs("delete-user",
 			func(_ *metadata.State, r *multiraftv1.DeleteUserRequest) audit.Action {
 				return actionOn(audit.UserTarget(r.GetName()))
 			}),
 	},
 	{
 		Name:      "SignOut",
-		Purpose:   "Ends a user's [sessions](console.md#sessions) in the web console.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Alter, "cluster", authorizeSignOut)},
 		Reasons:   leaderReasons(reason.InvalidArgument),
-		Audit: auditAs("sign-out", "user", func(_ *metadata.State, r *multiraftv1.SignOutRequest) audit.Action {
+		Audit: auditAs("sign-out", func(_ *metadata.State, r *multiraftv1.SignOutRequest) audit.Action {
 			return actionOn(audit.UserTarget(r.GetName()))
 		}),
 	},
 	{
-		Name: "ListUsers",
-		Purpose: "Lists all users and quotas. Comparing passwords needs the alter permission on the cluster. " +
-			"A user needs no permission for its own quotas.",
+		Name:      "ListUsers",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Describe, "cluster", authorizeListUsers)},
 		Reasons:   nodeReasons(reason.NotAllowed),
 	},
 	{
 		Name:      "ChangeRules",
-		Purpose:   "Adds and removes [ACLs](acls.md).",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.InvalidArgument, reason.AuthorizationOff),
-		Audit:     auditWith(changeRulesActions, "ACL", audit.AddACL, audit.RemoveACL),
+		Audit:     auditWith(changeRulesActions, audit.AddACL, audit.RemoveACL),
 	},
 	{
 		Name:      "ListRules",
-		Purpose:   "Lists ACLs.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Describe)},
 		Reasons:   nodeReasons(),
 	},
 	{
 		Name:      "ExplainAccess",
-		Purpose:   "Returns whether a principal may perform an operation, and which ACL allows or denies it.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Describe)},
 		Reasons:   nodeReasons(reason.InvalidArgument),
 	},
 	{
-		Name: "SetAuthorization",
-		Purpose: "Enables, prepares or disables authorization, or sets whether [authentication is " +
-			"required](acls.md#requiring-authentication).",
+		Name:      "SetAuthorization",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.NodeUnverified, reason.NotAllowed),
-		Audit:     auditWith(setAuthorizationActions, "cluster", audit.SetAuthorization, audit.SetAuthentication),
+		Audit:     auditWith(setAuthorizationActions, audit.SetAuthorization, audit.SetAuthentication),
 	},
 })
 

@@ -15,29 +15,25 @@ type Audit struct {
 	// Operations lists the operation names that the RPC's actions can have. External programs match
 	// them, so they must not change.
 	Operations []string
-	Target     string // the kind of target, for docs/audit-log.md
 
 	actions func(meta *metadata.State, req any) iter.Seq[audit.Action]
 }
 
 // auditAs logs every request as one action with the given operation. describe returns the action's
 // target and details.
-func auditAs[R any](operation, target string, describe func(*metadata.State, R) audit.Action) Audit {
+func auditAs[R any](operation string, describe func(*metadata.State, R) audit.Action) Audit {
 	return auditWith(func(meta *metadata.State, r R) iter.Seq[audit.Action] {
 		a := describe(meta, r)
 		a.Operation = operation
 		return singleAction(a)
-	}, target, operation)
+	}, operation)
 }
 
 // auditWith is for an RPC whose operation or number of actions depends on the request. actions
 // returns nil for a request that is not administrative.
-func auditWith[R any](
-	actions func(*metadata.State, R) iter.Seq[audit.Action], target string, operations ...string,
-) Audit {
+func auditWith[R any](actions func(*metadata.State, R) iter.Seq[audit.Action], operations ...string) Audit {
 	return Audit{
 		Operations: operations,
-		Target:     target,
 		actions:    func(meta *metadata.State, req any) iter.Seq[audit.Action] { return actions(meta, req.(R)) },
 	}
 }

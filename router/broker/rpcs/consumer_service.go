@@ -15,9 +15,7 @@ import (
 
 var consumerService = newService("ConsumerService", []*RPC{
 	{
-		Name: "ConsumerHeartbeat",
-		Purpose: "Joins, stays in or leaves a [consumer group](#consumer-groups), and returns the member's " +
-			"assignment.",
+		Name:      "ConsumerHeartbeat",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachTopicName(acl.Read)},
 		Reasons: leaderReasons(reason.ConsumerReplaced, reason.ConsumerGroupInUse, reason.QueueExists,
@@ -25,16 +23,14 @@ var consumerService = newService("ConsumerService", []*RPC{
 	},
 	{
 		Name:      "CommitOffsets",
-		Purpose:   "Commits offsets for a member, or [resets](#resetting-offsets) the offsets of a consumer group.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition, reason.ConsumerGroupInUse,
 			reason.ConsumerReplaced, reason.QueueExists, reason.InvalidArgument),
-		Audit: auditWith(commitOffsetsActions, "consumer group", audit.ResetOffsets),
+		Audit: auditWith(commitOffsetsActions, audit.ResetOffsets),
 	},
 	{
 		Name:      "ListConsumerGroups",
-		Purpose:   "Lists all consumer groups, including the consumer groups of Kafka clients.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{anyCaller},
 		Reasons:   leaderReasons(reason.InvalidArgument),
@@ -51,7 +47,6 @@ var consumerService = newService("ConsumerService", []*RPC{
 	},
 	{
 		Name:           "DescribeConsumerGroup",
-		Purpose:        "Returns a consumer group's members, committed offsets, lag and the cause of the lag.",
 		HandledBy:      "ConsumerGroups",
 		Requires:       []Permission{onConsumerGroup(acl.Describe)},
 		Reasons:        leaderReasons(reason.UnknownConsumerGroup),
@@ -59,18 +54,16 @@ var consumerService = newService("ConsumerService", []*RPC{
 	},
 	{
 		Name:      "DeleteConsumerGroup",
-		Purpose:   "Deletes a consumer group that has no members.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Delete)},
 		Reasons:   leaderReasons(reason.UnknownConsumerGroup, reason.ConsumerGroupInUse),
-		Audit: auditAs(audit.DeleteGroup, "consumer group",
+		Audit: auditAs(audit.DeleteGroup,
 			func(_ *metadata.State, r *multiraftv1.DeleteConsumerGroupRequest) audit.Action {
 				return actionOn(audit.ConsumerGroupTarget(r.GetGroup()))
 			}),
 	},
 	{
 		Name:      "MeasureLag",
-		Purpose:   "Internal: consumer group coordinators call this RPC to compute consumer lag.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onCluster(acl.ClusterAction)},
 		Reasons:   nodeReasons(reason.InvalidArgument),

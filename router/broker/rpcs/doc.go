@@ -5,8 +5,8 @@
 // and the broker write the audit log from the same row. The broker does so for Kafka requests too,
 // because the Kafka adapter calls it with gRPC request messages.
 //
-// `make gen` generates the handlers in router/grpcapi/handlers_gen.go from the tables, and also the RPC
-// tables in docs/grpc.md, errors.md, permissions.md and audit-log.md. See generate_test.go.
+// `make gen` generates the handlers in router/grpcapi/handlers_gen.go from the tables, and also
+// the table of RPCs in docs/permissions.md. See generate_test.go.
 //
 // Package router/kafka has its own permission checks. Equivalent operations must require the same
 // permissions in both protocols.

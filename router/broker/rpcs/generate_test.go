@@ -5,11 +5,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 var update = flag.Bool("update", false, "rewrite the files that are generated from the tables")
@@ -39,14 +36,12 @@ func checkGenerated(t *testing.T, path string, regenerate func(current string) s
 }
 
 // checkDocTable checks the Markdown table below header. cells returns the rest of the row that
-// starts with an RPC's name, or "" to omit the RPC.
+// starts with an RPC's name.
 func checkDocTable(t *testing.T, path, header string, cells func(*RPC) string) {
 	t.Helper()
 	var rows strings.Builder
 	for _, r := range All {
-		if text := cells(r); text != "" {
-			fmt.Fprintf(&rows, "| `%s` | %s |\n", r, text)
-		}
+		fmt.Fprintf(&rows, "| `%s` | %s |\n", r, cells(r))
 	}
 
 	checkGenerated(t, path, func(page string) string {
@@ -70,22 +65,6 @@ func replaceRows(t *testing.T, page, header, rows string) string {
 
 func backquoted(words ...string) string { return "`" + strings.Join(words, "` `") + "`" }
 
-func TestGeneratedPurposeTables(t *testing.T) {
-	var services []string
-	for _, r := range All {
-		services = append(services, r.service())
-	}
-
-	for _, service := range slices.Compact(services) {
-		checkDocTable(t, "docs/grpc.md", "### "+service+"\n\n| RPC | Purpose |\n|---|---|\n", func(r *RPC) string {
-			if r.service() != service {
-				return ""
-			}
-			return r.Purpose
-		})
-	}
-}
-
 func TestGeneratedPermissionTable(t *testing.T) {
 	checkDocTable(t, "docs/permissions.md", "| RPC | Permissions |\n|---|---|\n", func(r *RPC) string {
 		var always []string
@@ -103,49 +82,6 @@ func TestGeneratedPermissionTable(t *testing.T) {
 		}
 		return backquoted(always...) + conditional
 	})
-}
-
-func TestGeneratedAuditTable(t *testing.T) {
-	checkDocTable(t, "docs/audit-log.md", "| RPC | Operations | Target |\n|---|---|---|\n", func(r *RPC) string {
-		if len(r.Audit.Operations) == 0 {
-			return ""
-		}
-		return backquoted(r.Audit.Operations...) + " | " + r.Audit.Target
-	})
-}
-
-func TestGeneratedReasonTable(t *testing.T) {
-	const header = "| RPC | Common reasons | Other reasons |\n|---|---|---|\n"
-	checkDocTable(t, "docs/errors.md", header, func(r *RPC) string {
-		common := "none"
-		others := r.Reasons
-		if len(without(leaderReasons(), r.Reasons)) == 0 {
-			common = "leader"
-			others = without(others, leaderReasons())
-		} else if len(without(nodeReasons(), r.Reasons)) == 0 {
-			common = "node"
-			others = without(others, nodeReasons())
-		}
-		return common + " | " + formatReasons(others)
-	})
-
-	checkGenerated(t, "docs/errors.md", func(page string) string {
-		const header = "| Common reasons | Meaning |\n|---|---|\n"
-		return replaceRows(t, page, header, fmt.Sprintf("| node | %s |\n| leader | %s |\n",
-			formatReasons(nodeReasons()), formatReasons(leaderReasons())))
-	})
-}
-
-func without(reasons, omitted []reason.Reason) []reason.Reason {
-	return slices.DeleteFunc(slices.Clone(reasons), func(r reason.Reason) bool { return slices.Contains(omitted, r) })
-}
-
-func formatReasons(reasons []reason.Reason) string {
-	var names []string
-	for _, r := range reasons {
-		names = append(names, backquoted(r.Name()))
-	}
-	return cmp.Or(strings.Join(names, " "), "none")
 }
 
 func TestGeneratedHandlers(t *testing.T) {

@@ -8,9 +8,7 @@ import (
 
 var logService = newService("LogService", []*RPC{
 	{
-		Name: "Describe",
-		Purpose: "Returns a topic's ID, each partition's leader, replicas and offsets, and the addresses of all " +
-			"nodes.",
+		Name:      "Describe",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onTopic(acl.Describe)},
 		Reasons: nodeReasons(reason.NoLeader, reason.Overloaded, reason.UnknownTopic, reason.UnknownPartition,
@@ -18,20 +16,17 @@ var logService = newService("LogService", []*RPC{
 	},
 	{
 		Name:      "InitProducer",
-		Purpose:   "Allocates a producer ID for idempotent appends.",
 		HandledBy: "ProducerIDAllocator",
 		Requires:  []Permission{onAnyTopic(acl.Write)},
 		Reasons:   leaderReasons(),
 	},
 	{
 		Name:     "Append",
-		Purpose:  "Appends batches to any partitions, pipelined on one stream.",
 		Requires: []Permission{checkedByBroker(onTopicID(acl.Write)), checkedByBroker(toAppendInTransaction)},
 		Reasons:  nodeReasons(reason.OutcomeUnknown, reason.InvalidArgument, reason.Overloaded),
 	},
 	{
-		Name:    "AppendOnce",
-		Purpose: "Appends one batch in a unary call.",
+		Name: "AppendOnce",
 		Requires: []Permission{
 			within((*multiraftv1.AppendOnceRequest).GetItem, onTopicID(acl.Write)),
 			within((*multiraftv1.AppendOnceRequest).GetItem, toAppendInTransaction),
@@ -44,7 +39,6 @@ var logService = newService("LogService", []*RPC{
 	},
 	{
 		Name:     "Read",
-		Purpose:  "Streams the records of one partition.",
 		Requires: []Permission{checkedByBroker(onTopicID(acl.Read))},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
 			reason.QuotaExceeded, reason.UnknownTopic, reason.UnknownPartition, reason.OffsetOutOfRange,

@@ -15,18 +15,16 @@ const promoteMirrorOperation = "promote-mirror"
 var mirrorService = newService("MirrorService", []*RPC{
 	{
 		Name:      "ListMirrors",
-		Purpose:   "Lists the [mirrored topics](mirror.md), with their lag, errors and consumer groups.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{describeAll},
 		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded),
 	},
 	{
 		Name:      "StartMirror",
-		Purpose:   "Makes an existing topic a mirror of a topic in a source cluster.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
-		Audit: auditAs("start-mirror", "topic",
+		Audit: auditAs("start-mirror",
 			func(meta *metadata.State, r *multiraftv1.StartMirrorRequest) audit.Action {
 				return actionOn(audit.TopicTargetByID(meta, r.GetTopicId())).
 					WithDetail("source_cluster", r.GetSource().GetClusterId())
@@ -34,19 +32,17 @@ var mirrorService = newService("MirrorService", []*RPC{
 	},
 	{
 		Name:      "PromoteMirrors",
-		Purpose:   "Makes mirrored topics writable.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
-		Audit:     auditWith(promoteMirrorsActions, "topic", promoteMirrorOperation),
+		Audit:     auditWith(promoteMirrorsActions, promoteMirrorOperation),
 	},
 	{
 		Name:      "RecordMirrorFault",
-		Purpose:   "Records that a partition has missed records of its source, or has diverged from it.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
-		Audit: auditAs("record-mirror-fault", "partition",
+		Audit: auditAs("record-mirror-fault",
 			func(meta *metadata.State, r *multiraftv1.RecordMirrorFaultRequest) audit.Action {
 				f := r.GetFault()
 				return actionOn(audit.PartitionTarget(audit.TopicTargetByID(meta, r.GetTopicId()), f.GetPartition())).
@@ -57,21 +53,18 @@ var mirrorService = newService("MirrorService", []*RPC{
 	},
 	{
 		Name:      "AdvanceLogStart",
-		Purpose:   "Deletes from a mirrored topic the records that its source has deleted.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{onTopicID(acl.Delete)},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition,
 			reason.OffsetOutOfRange, reason.InvalidArgument),
-		Audit: auditAs(audit.DeleteRecords, "partition",
+		Audit: auditAs(audit.DeleteRecords,
 			func(meta *metadata.State, r *multiraftv1.AdvanceLogStartRequest) audit.Action {
 				return actionOn(audit.PartitionTarget(audit.TopicTargetByID(meta, r.GetTopicId()), r.GetPartition())).
 					WithDetail("before", r.GetOffset())
 			}),
 	},
 	{
-		Name: "CopyOffsets",
-		Purpose: "Stores the offsets that a consumer group committed at the source, unless the group has " +
-			"committed its own offsets in this cluster since the mirror started.",
+		Name:      "CopyOffsets",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition,
@@ -79,7 +72,6 @@ var mirrorService = newService("MirrorService", []*RPC{
 	},
 	{
 		Name:      "ReportMirrors",
-		Purpose:   "Sends the lag and errors of a copier (`mrctl mirror run`) to the cluster.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{toReportMirrors},
 		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.InvalidArgument),

@@ -16,18 +16,16 @@ import (
 var queueService = newService("QueueService", []*RPC{
 	{
 		Name:      "CreateQueue",
-		Purpose:   "Creates a [queue](queues.md).",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.AlterConfigs), onEachTopicName(acl.Read), toConfigureDeadLetters()},
 		Reasons:   queueReasons(reason.QueueExists, reason.UnknownTopic, reason.InvalidArgument),
-		Audit: auditAs("create-queue", "queue",
+		Audit: auditAs("create-queue",
 			func(_ *metadata.State, r *multiraftv1.CreateQueueRequest) audit.Action {
 				return withQueueSettings(withList(actionOnQueue(r), "topics", r.GetTopics()), r.GetSettings())
 			}),
 	},
 	{
 		Name:      "AlterQueue",
-		Purpose:   "Changes the settings or topics of a queue.",
 		HandledBy: "QueueAdmin",
 		Requires: []Permission{
 			onlyIf("unless it changes only topics", altersQueueSettings, onConsumerGroup(acl.AlterConfigs)),
@@ -36,43 +34,38 @@ var queueService = newService("QueueService", []*RPC{
 			toConfigureDeadLetters("alter-configs group:g", "read topic:orders"),
 		},
 		Reasons: queueReasons(reason.UnknownQueue, reason.QueueExists, reason.UnknownTopic, reason.InvalidArgument),
-		Audit:   auditWith(alterQueueActions, "queue", audit.AlterQueue),
+		Audit:   auditWith(alterQueueActions, audit.AlterQueue),
 		filterResponse: adaptResponseFilter(func(a *Authorizer, r *multiraftv1.AlterQueueResponse) {
 			removeHiddenQueueTopics(a, r.GetQueue())
 		}),
 	},
 	{
 		Name:      "SubscribeQueue",
-		Purpose:   "Adds topics to a queue, and creates the queue if needed, as a Kafka share consumer does.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachTopicName(acl.Read)},
 		Reasons:   queueReasons(reason.QueueExists, reason.UnknownTopic, reason.InvalidArgument),
-		Audit: auditAs("subscribe-queue", "queue",
+		Audit: auditAs("subscribe-queue",
 			func(_ *metadata.State, r *multiraftv1.SubscribeQueueRequest) audit.Action {
 				return withList(actionOnQueue(r), "topics", r.GetTopics())
 			}),
 	},
 	{
-		Name: "ResetQueue",
-		Purpose: "Discards a queue's delivery state in one topic, and restarts the deliveries at given offsets " +
-			"or at a given time.",
+		Name:      "ResetQueue",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicName(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(reason.QueueExists, reason.InvalidArgument),
-		Audit:     auditWith(resetQueueActions, "queue", audit.ResetQueue),
+		Audit:     auditWith(resetQueueActions, audit.ResetQueue),
 	},
 	{
 		Name:      "DeleteQueue",
-		Purpose:   "Deletes a queue and its delivery state. The topics keep their records.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Delete)},
 		Reasons:   queueReasons(reason.UnknownQueue, reason.InvalidArgument),
-		Audit: auditAs(audit.DeleteQueue, "queue",
+		Audit: auditAs(audit.DeleteQueue,
 			func(_ *metadata.State, r *multiraftv1.DeleteQueueRequest) audit.Action { return actionOnQueue(r) }),
 	},
 	{
 		Name:      "ListQueues",
-		Purpose:   "Lists the queues, including the share groups of Kafka clients.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{anyCaller},
 		Reasons:   nodeReasons(),
@@ -87,7 +80,6 @@ var queueService = newService("QueueService", []*RPC{
 	},
 	{
 		Name:      "DescribeQueue",
-		Purpose:   "Returns a queue's settings, and its waiting, locked, delayed and dead records by partition.",
 		HandledBy: "QueueAdmin",
 		Requires:  []Permission{onConsumerGroup(acl.Describe)},
 		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.UnknownQueue),
@@ -99,9 +91,7 @@ var queueService = newService("QueueService", []*RPC{
 		}),
 	},
 	{
-		Name: "DescribeQueuePartition",
-		Purpose: "Returns the delivery state of one partition, optionally with the offset ranges of its " +
-			"unfinished and dead records.",
+		Name:      "DescribeQueuePartition",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Describe), onTopicID(acl.Describe)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
@@ -109,11 +99,10 @@ var queueService = newService("QueueService", []*RPC{
 	},
 	{
 		Name:      "RestoreQueuePartition",
-		Purpose:   "Applies saved delivery state to a partition.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
-		Audit: auditAs("restore-queue", "queue",
+		Audit: auditAs("restore-queue",
 			func(meta *metadata.State, r *multiraftv1.RestoreQueuePartitionRequest) audit.Action {
 				return actionOnQueue(r).WithTopic(audit.TopicTargetByID(meta, r.GetTopicId())).
 					WithDetail("partition", r.GetPartition()).
@@ -121,30 +110,25 @@ var queueService = newService("QueueService", []*RPC{
 			}),
 	},
 	{
-		Name: "RetryDeadRecords",
-		Purpose: "Makes the [dead records](queues.md#dead-records) of a partition available for delivery " +
-			"again.",
+		Name:      "RetryDeadRecords",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read)},
 		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
-		Audit:     auditAs("retry-dead-records", "queue", retryDeadRecordsAction),
+		Audit:     auditAs("retry-dead-records", retryDeadRecordsAction),
 	},
 	{
 		Name:      "ClearQueueLosses",
-		Purpose:   "Confirms the [lost jobs](queues.md#lost-jobs) of a partition, so that the health check passes.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(),
-		Audit: auditAs("clear-queue-losses", "queue",
+		Audit: auditAs("clear-queue-losses",
 			func(meta *metadata.State, r *multiraftv1.ClearQueueLossesRequest) audit.Action {
 				return actionOnQueue(r).WithTopic(audit.TopicTargetByID(meta, r.GetTopicId())).
 					WithDetail("partition", r.GetPartition())
 			}),
 	},
 	{
-		Name: "RedriveDeadLetters",
-		Purpose: "Appends the records in a queue's [dead-letter topic](queues.md#dead-letter-topic) to their " +
-			"original topics.",
+		Name:      "RedriveDeadLetters",
 		HandledBy: "QueueAdmin",
 		Requires: []Permission{
 			onConsumerGroup(acl.AlterConfigs),
@@ -152,14 +136,13 @@ var queueService = newService("QueueService", []*RPC{
 		},
 		Reasons: nodeReasons(reason.NoLeader, reason.UnknownQueue, reason.UnknownTopic,
 			reason.DiskFull, reason.InvalidArgument),
-		Audit: auditAs("redrive-dead-letters", "queue",
+		Audit: auditAs("redrive-dead-letters",
 			func(_ *metadata.State, r *multiraftv1.RedriveDeadLettersRequest) audit.Action {
 				return actionOnQueue(r)
 			}),
 	},
 	{
 		Name:      "Receive",
-		Purpose:   "Locks available records of a queue for the caller, and returns them with receipts.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
 		Reasons: nodeReasons(reason.NoLeader, reason.UnknownQueue,
@@ -167,7 +150,6 @@ var queueService = newService("QueueService", []*RPC{
 	},
 	{
 		Name:      "Acknowledge",
-		Purpose:   "Accepts, releases, rejects or returns a received record, or renews its lock.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
 		Reasons: queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.InvalidReceipt,
@@ -175,7 +157,6 @@ var queueService = newService("QueueService", []*RPC{
 	},
 	{
 		Name:      "AcknowledgeBatch",
-		Purpose:   "Acknowledges several records of one partition, each with its own result.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
 		Reasons: queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.InvalidReceipt,

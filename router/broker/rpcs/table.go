@@ -12,8 +12,7 @@ import (
 
 // RPC is a row in the table of a service.
 type RPC struct {
-	Name    string // the method name in the proto file
-	Purpose string // the description in docs/grpc.md, in Markdown
+	Name string // the method name in the proto file
 	// HandledBy names the field of broker.Broker whose method of the same name serves the RPC. If
 	// it is empty, package router/grpcapi has a handwritten handler.
 	HandledBy string

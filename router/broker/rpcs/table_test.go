@@ -28,8 +28,8 @@ func TestEveryRPCHasOneRow(t *testing.T) {
 				declared++
 				m := methods.Get(j)
 				r := byRequestName[m.Input().FullName()]
-				if r == nil || r.Purpose == "" || len(r.Requires) == 0 || len(r.Reasons) == 0 {
-					t.Errorf("%s needs a row with Purpose, Requires and Reasons in its service's table", m.FullName())
+				if r == nil || len(r.Requires) == 0 || len(r.Reasons) == 0 {
+					t.Errorf("%s needs a row with Requires and Reasons in its service's table", m.FullName())
 				}
 			}
 		}
@@ -37,6 +37,24 @@ func TestEveryRPCHasOneRow(t *testing.T) {
 
 	if len(All) != declared {
 		t.Errorf("the tables have %d rows, want %d (one per RPC)", len(All), declared)
+	}
+}
+
+// A test in router/grpcapi causes each reason that a row lists. Together, the two tests ensure that
+// docs/errors.md describes no reason that cannot occur.
+func TestEveryReasonHasAnRPC(t *testing.T) {
+	// Authentication precedes the RPC, so no row lists its failure.
+	isListed := map[reason.Reason]bool{reason.LoginFailed: true}
+	for _, rpc := range All {
+		for _, r := range rpc.Reasons {
+			isListed[r] = true
+		}
+	}
+
+	for r := reason.Unspecified + 1; r < reason.Count; r++ {
+		if !isListed[r] {
+			t.Errorf("no row lists the reason %s", r.Name())
+		}
 	}
 }
 

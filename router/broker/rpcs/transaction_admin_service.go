@@ -13,29 +13,24 @@ import (
 // the maximum length.
 var transactionAdminService = newService("TransactionAdminService", []*RPC{
 	{
-		Name: "ListTransactions",
-		Purpose: "Lists unfinished [transactions](transactions.md), oldest first, and optionally the idle " +
-			"transactional IDs.",
+		Name:      "ListTransactions",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{anyCaller},
 		Reasons:   leaderReasons(reason.InvalidArgument),
 	},
 	{
 		Name:      "DescribeTransaction",
-		Purpose:   "Returns the state of a transactional ID and the partitions of its transaction.",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{onTransactionalID(acl.Describe)},
 		Reasons:   leaderReasons(reason.InvalidArgument, reason.UnknownTransactionalID),
 	},
 	{
-		Name: "AbortTransaction",
-		Purpose: "Aborts the open transaction of a transactional ID. Set `sequence` to the value from " +
-			"`DescribeTransaction`, so that a retry cannot abort a later transaction.",
+		Name:      "AbortTransaction",
 		HandledBy: "TransactionAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons: leaderReasons(reason.InvalidArgument, reason.UnknownTransactionalID,
 			reason.InvalidTransactionState),
-		Audit: auditAs(audit.AbortTransaction, "transactional ID",
+		Audit: auditAs(audit.AbortTransaction,
 			func(_ *metadata.State, r *multiraftv1.AbortTransactionRequest) audit.Action {
 				return actionOn(audit.TransactionalIDTarget(r.GetTransactionalId()))
 			}),

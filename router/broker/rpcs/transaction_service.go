@@ -9,14 +9,12 @@ import (
 var transactionService = newService("TransactionService", []*RPC{
 	{
 		Name:      "InitTransactions",
-		Purpose:   "Registers a producer with a transactional ID, and fences the previous producer.",
 		HandledBy: "TransactionalProducers",
 		Requires:  []Permission{onTransactionalID(acl.Write)},
 		Reasons:   leaderReasons(reason.ProducerFenced, reason.InvalidArgument),
 	},
 	{
 		Name:      "CommitTransactionOffsets",
-		Purpose:   "Adds the offsets of a consumer group member to the producer's [transaction](#transactions).",
 		HandledBy: "TransactionalProducers",
 		Requires: []Permission{
 			onTransactionalID(acl.Write),
@@ -29,7 +27,6 @@ var transactionService = newService("TransactionService", []*RPC{
 	},
 	{
 		Name:      "EndTransaction",
-		Purpose:   "Commits or aborts the transaction.",
 		HandledBy: "TransactionalProducers",
 		Requires:  []Permission{onTransactionalID(acl.Write)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.OutcomeUnknown, reason.ProducerFenced,
