@@ -11,15 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/manual"
 )
 
-// flinkProperties is a format string for the Flink configuration. Its argument is the checkpoint
-// directory.
-const flinkProperties = `
+// flinkOverrides is a format string for the properties that follow, and thus override, the
+// configuration in docs/streams.md. Its argument is the checkpoint directory.
+const flinkOverrides = `
 parallelism.default = 2
 execution.checkpointing.dir = file://%s
 execution.checkpointing.interval = 500 ms
-execution.checkpointing.externalized-checkpoint-retention = RETAIN_ON_CANCELLATION
 
 # A failed task must fail the test.
 restart-strategy.type = none
@@ -38,11 +38,13 @@ rest.bind-address = 127.0.0.1
 // for successive IDs, and POOLING finds it with DescribeProducers and ListTransactions. The
 // transaction timeout is one hour, so a transaction that the job misses stays open.
 func TestFlinkExactlyOnce(t *testing.T) {
+	// The page's YAML has only lines of the form "key: value", which are valid Java properties too.
+	documented := manual.Read(t, streamsPagePath).Blocks(t, "Flink", "yaml", 1)[0]
 	for _, naming := range []string{"INCREMENTING", "POOLING"} {
 		t.Run(naming, func(t *testing.T) {
 			p := newPipeline(t)
 			checkpointDir := t.TempDir()
-			properties := fmt.Sprintf(flinkProperties, checkpointDir)
+			properties := documented + fmt.Sprintf(flinkOverrides, checkpointDir)
 			p.startApplication(t, "flink", properties, p.bootstrapServers(), naming, p.pauseFile)
 			p.checkProcessesNewInput(t)
 

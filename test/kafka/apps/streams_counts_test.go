@@ -3,21 +3,20 @@ package apps
 import (
 	"fmt"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit/manual"
 )
 
-// counterAppProperties is a format string for the Kafka Streams configuration. Its arguments are
-// the bootstrap servers and the state directory.
-const counterAppProperties = `
-application.id = counter
-processing.guarantee = exactly_once_v2
+const streamsPagePath = "../../../docs/streams.md"
+
+// counterAppOverrides is a format string for the properties that follow, and thus override, those of
+// docs/streams.md. Its arguments are the bootstrap servers and the state directory.
+const counterAppOverrides = `
 bootstrap.servers = %s
 state.dir = %s
 
 # Write every count to the output.
 statestore.cache.max.bytes = 0
-
-# With static membership, a new instance does not wait for the session of the killed one to expire.
-group.instance.id = only
 `
 
 // TestStreamsExactlyOnce checks that a Kafka Streams application with exactly_once_v2 outputs each
@@ -29,9 +28,10 @@ group.instance.id = only
 // restore its counts from a changelog that contains aborted records.
 func TestStreamsExactlyOnce(t *testing.T) {
 	p := newPipeline(t)
+	documented := manual.Read(t, streamsPagePath).Blocks(t, "Kafka Streams", "properties", 1)[0]
 	start := func() {
-		p.startApplication(t, "streams-counts", fmt.Sprintf(counterAppProperties, p.bootstrapServers(), t.TempDir()),
-			p.pauseFile)
+		overrides := fmt.Sprintf(counterAppOverrides, p.bootstrapServers(), t.TempDir())
+		p.startApplication(t, "streams-counts", documented+overrides, p.pauseFile)
 	}
 	start()
 	p.checkProcessesNewInput(t)
