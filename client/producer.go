@@ -262,6 +262,9 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 // AppendBatchWithTime is like [Producer.AppendBatch], but the batch keeps the append time that it had at
 // its source, unless appendTime is zero. The partition uses no earlier time than that of its previous
 // batch, and none in the future. A time requires ProducerConfig.KeepOffsets and cluster version 12.
+//
+// If ProducerConfig.InFlight is 5, more than five such batches may be in flight: they may fill 1 MiB per
+// partition, each counting for at least 2 KiB.
 func (p *Producer) AppendBatchWithTime(
 	ctx context.Context, partition int, encoded []byte, appendTime time.Time,
 ) (Ticket, error) {

@@ -28,9 +28,14 @@ func devCommand() *cobra.Command {
 			"and the schema registry on port 7091. Each additional node adds 1 to these port numbers.\n\n" +
 			"The command also takes the settings of multiraftd start, as flags, as environment variables or\n" +
 			"in a --config file. Their addresses are those of node 1. It warns about settings that it does\n" +
-			"not use.\n\n" +
+			"not use. A listener on all interfaces advertises 127.0.0.1 by default, and --memory is the total\n" +
+			"for all nodes. All nodes use the same TLS certificate, so a certificate that is bound to one node\n" +
+			"ID needs --nodes 1.\n\n" +
 			"Records are fsynced as in production. Without --data-dir, the data goes to a temporary directory\n" +
-			"that is deleted when the cluster stops. Ctrl-C stops the cluster, and so does closing the terminal.",
+			"that is deleted when the cluster stops. Ctrl-C stops the cluster, and so does closing the terminal.\n\n" +
+			"A --data-dir is never deleted. You can reuse it, even with other ports, and a copy of it runs as a\n" +
+			"separate cluster. The nodes keep no reserve file, so on a full disk they may be unable to restart\n" +
+			"until you free some space.",
 		Args: cobra.NoArgs,
 		Example: `  # Run three nodes with temporary data.
   multiraftd dev

@@ -70,17 +70,24 @@ func TestLanguagePagesShowTheExamples(t *testing.T) {
 		}
 
 		const outputStart = "\n```\n\n```text\n"
-		wants := []string{
-			l.produce + outputStart + producerOutput, l.consume + outputStart + consumerOutput,
-			createShop, createBilling,
-		}
+		wants := []string{l.produce + outputStart + producerOutput, l.consume + outputStart + consumerOutput}
 		if l.work != "" {
-			wants = append(wants, l.work+outputStart+workerOutput, createMailer, createQueue)
+			wants = append(wants, l.work+outputStart+workerOutput, createQueue)
 		}
 		for _, want := range wants {
 			if !strings.Contains(page, want) {
 				t.Errorf("%s does not contain %q", l.page, want)
 			}
+		}
+	}
+}
+
+// TestExamplesReadmeShowsTheUsers checks that the README shows the commands that startSecureCluster runs.
+func TestExamplesReadmeShowsTheUsers(t *testing.T) {
+	readme := readFile(t, "examples/README.md")
+	for _, want := range []string{createShop, createBilling, createMailer} {
+		if !strings.Contains(readme, want) {
+			t.Errorf("examples/README.md does not contain %q", want)
 		}
 	}
 }
