@@ -69,7 +69,7 @@ bin/signon/client.py: test/tools/signon/client.py | bin/registry/python/checked
 	@mkdir -p $(@D)
 	cp $< $@
 
-test-keycloak: build deps bin/keycloak bin/kafka/java ## follow docs/single-sign-on.md with Keycloak, Java's client and mrctl login
+test-keycloak: build deps bin/keycloak bin/kafka/java ## follow docs/authentication.md with Keycloak, Java's client and mrctl login
 	@test/tools/need curl=curl jq=jq java=default-jre-headless
 	KEYCLOAK_TEST_BIN=$(CURDIR)/bin $(TEST) -timeout 20m -v ./test/e2e/keycloak $(ARGS)
 

@@ -1,4 +1,4 @@
-// Package keycloak follows docs/single-sign-on.md with a real Keycloak on loopback. The node's flags,
+// Package keycloak follows docs/authentication.md with a real Keycloak on loopback. The node's flags,
 // the commands and Java's client settings come from the page's code blocks. Keycloak's admin API
 // replaces the steps in its admin console.
 //

@@ -88,7 +88,7 @@ func (f *fixture) followSetup(t *testing.T) {
 	f.kafkaAddr, f.consoleURL = testkit.ReserveAddr(t), "https://"+f.cluster.HTTPAddr(1)
 	addresses := strings.NewReplacer(
 		"https://login.example.org", f.keycloakURL, "https://console.example.org", f.consoleURL)
-	f.page = manual.Page(addresses.Replace(string(manual.Read(t, docsDir+"single-sign-on.md"))))
+	f.page = manual.Page(addresses.Replace(string(manual.Read(t, docsDir+"authentication.md"))))
 	f.createRealm(t, f.consoleURL)
 
 	local := strings.NewReplacer("multiraftd start ...", "", "\\\n", "", "client.secret", f.path("client.secret"))
@@ -223,7 +223,8 @@ func credentials(user string) url.Values { return url.Values{"username": {user},
 
 // logIn runs the manual's `mrctl login`, and confirms it as user.
 func (f *fixture) logIn(t *testing.T, user string) {
-	login := f.start(t, strings.TrimSpace(f.page.Blocks(t, "mrctl", "sh", 1)[0])+" --issuer-ca provider-ca.crt")
+	command := strings.TrimSpace(f.page.Blocks(t, "mrctl login", "sh", 1)[0])
+	login := f.start(t, command+" --issuer-ca provider-ca.crt")
 	address := strings.TrimSpace(login.waitFor(t, `https://\S+user_code=\S+\s`))
 
 	browser, page := f.openLoginPage(t, address)

@@ -212,10 +212,10 @@ func (f *fixture) testRotationUnderMrctl(t *testing.T) {
 }
 
 func (f *fixture) testRotationUnderJava(t *testing.T) {
-	options := f.page.Blocks(t, "Java", "text", 2)
+	options := f.page.Blocks(t, "Tokens in Java", "text", 2)
 	jvmOption, privateCA := strings.TrimSpace(options[0]), strings.TrimSpace(options[1])
 	local := strings.NewReplacer("SECRET", secret, ";", " "+privateCA+";")
-	f.writeFile(t, "client.properties", local.Replace(f.page.Blocks(t, "Java", "properties", 1)[0]))
+	f.writeFile(t, "client.properties", local.Replace(f.page.Blocks(t, "Tokens in Java", "properties", 1)[0]))
 
 	f.checkRotation(t, "orders.java", fmt.Sprintf("java %s %s -cp '%s/kafka/java/*' "+
 		"org.apache.kafka.tools.consumer.ConsoleConsumer --bootstrap-server %s --command-config client.properties "+
