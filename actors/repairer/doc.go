@@ -6,6 +6,10 @@
 // forwards clock ticks, and the messages with which peers request and return entries. The repairer
 // responds with an actors.RepairStatus for each affected Raft group.
 //
+// A repair needs no leader or quorum, only an intact copy on some running node. It checks that copy
+// against the length and checksum that this node stored for the entry. A sealed file holds those for
+// its own entries, so a lost sealed file cannot be repaired in place.
+//
 // The package does not replace replicas: the controller does that when a repair stalls. The
 // repairer also runs in the deterministic simulator, so it reads no clock and starts no goroutine.
 //
