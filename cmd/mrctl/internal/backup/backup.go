@@ -27,8 +27,9 @@ type backupOptions struct {
 }
 
 const backupHelp = `Back up topics with their records and settings, the committed offsets of consumer
-groups, queues, and users with their ACLs. The destination is a directory or an
-S3-compatible object store. The cluster stays online during the backup.
+groups, queues, and users with their ACLs. The destination is a directory, an
+S3-compatible object store or Azure Blob Storage. The cluster stays online during the
+backup.
 
 With --keep N, each backup copies only the new records and adds a restore point, which
 is a time that you can restore to. mrctl keeps the last N restore points. With --every

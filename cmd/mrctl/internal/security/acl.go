@@ -17,8 +17,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const aclSyntaxHelp = `PRINCIPAL is User:NAME, Group:NAME for a group of users, or User:* for all clients. User:*
-includes unauthenticated clients, unless you run "mrctl cluster authentication required".
+const aclSyntaxHelp = `PRINCIPAL is User:NAME, Group:NAME for a group of users, or User:* for all users who have
+logged in. User:ANONYMOUS names the clients without credentials, and a deny ACL for User:*
+applies to them too.
 For a certificate, NAME is its common name or its distinguished name.
 
 OPERATION is read, write, create, delete, alter, describe, describe-configs,

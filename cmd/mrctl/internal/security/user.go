@@ -175,7 +175,8 @@ func newUserPasswordCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "password NAME [--generate]",
 		Short: "Change a user's password",
-		Long: `Change a user's password. Changing your own password requires no ACL.
+		Long: `Change a user's password. Changing your own password requires no ACL if you have logged in
+with it. With a certificate or a token, you need alter on the cluster.
 
 Sessions that authenticated with the old password end within seconds of the change. To
 avoid an outage, create a second user and switch your applications to that user before
