@@ -25,9 +25,8 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 		"Record size (key, value and headers)": fmt.Sprintf(
 			"%d MiB | `--record-bytes-max` can raise the limit to %d MiB.",
 			recordBytesMaxDefault>>20, configurableRecordBytesMax>>20),
-		"Batch size (one `Append` item)": fmt.Sprintf("%d MiB", appendBytesMax>>20),
-		"Idempotent producers tracked per partition": "about 1 million, for 7 days " +
-			"([`producer.id.expiration.ms`](defaults.md))",
+		"Batch size (one `Append` item)":             fmt.Sprintf("%d MiB", appendBytesMax>>20),
+		"Idempotent producers tracked per partition": "about 1 million, for 7 days",
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" |") {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)

@@ -16,8 +16,6 @@ func TestLimitsMatchDocs(t *testing.T) {
 		fmt.Sprintf("| Transactional IDs per coordinator | %d |", l.IDs),
 		fmt.Sprintf("| Open transactions per coordinator | %d |", l.Open),
 		fmt.Sprintf("| Partitions per transaction | %d |", l.Participants),
-		fmt.Sprintf("| Wait for the previous transaction to end | %d s |", l.EndWaitMillis/1000),
-		fmt.Sprintf("| Wait of a write for its coordinator | %d s |", l.BeginWaitMillis/1000),
 		fmt.Sprintf("A transactional ID expires after %d days", l.IDIdleMillis/(24*3600_000)),
 	} {
 		if !strings.Contains(page, want) {

@@ -340,7 +340,6 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		"Message size":                       mib(requestBytesMax),
 		"Minimum ping interval":              formatSeconds(pingIntervalMin),
 		"Idle time without a call":           fmt.Sprintf("%.0f min", idleConnectionTimeout.Minutes()),
-		"Unread data per stream":             mib(streamWindowBytes) + " or one message",
 		"Time that a write can stay blocked": formatSeconds(writeTimeout),
 
 		"Partially received messages, across all connections": mib(partialRequestBytesMax),

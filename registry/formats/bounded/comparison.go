@@ -14,6 +14,7 @@ const (
 	// SkipCheckFix is the fix for schemas that cannot be compared.
 	SkipCheckFix = "use a new subject, or set the compatibility level to NONE for this change"
 
+	// These limits bound the time and the memory that a comparison of two schemas takes.
 	stepsMax        = 2_000_000
 	stepsPerVisit   = 8 // a visit also takes memory
 	bytesPerStep    = 32

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
+// recordValuesMax limits the JSON values in one record, which bounds the memory of its parsed form.
 const recordValuesMax = 500_000
 
 // ErrEncodedSize reports JSON whose encoded form is too large.

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
+// subschemasMax limits the subschemas of one schema, which bounds the memory of its parsed form.
 const subschemasMax = 50_000
 
 type parsed struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
+// valuesMax limits the values in one record, which bounds the memory that decoding it takes.
 const valuesMax = 500_000
 
 // decoder converts the wire format directly, because dynamicpb and protojson cannot limit their
