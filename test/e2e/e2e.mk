@@ -85,7 +85,7 @@ bin/keycloak:
 	@mv $@.new $@
 
 test-examples: build deps bin/examples/checked bin/orders/java bin/orders/nodejs/checked ## run the quick start, and the programs in examples/ outside the repository
-	@test/tools/need kcat=kcat curl=curl java=default-jre-headless node=nodejs
+	@test/tools/need kcat=kcat curl=curl jq=jq java=default-jre-headless node=nodejs
 	EXAMPLES_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 3 -timeout 10m ./test/e2e/examples $(ARGS)
 
 # The linters have the same versions as for the other Python code.
