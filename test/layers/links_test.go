@@ -121,28 +121,27 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-func TestDocsIndexListsEveryPage(t *testing.T) {
-	const index = "docs/README.md"
+func TestIndexesListEveryPage(t *testing.T) {
 	root := os.DirFS("../..")
-	text, err := fs.ReadFile(root, index)
-	if err != nil {
-		t.Fatal(err)
-	}
+	for index, pattern := range map[string]string{
+		"docs/README.md":  "docs/*.md",
+		"CONTRIBUTING.md": "docs/internals/*.md",
+	} {
+		text, err := fs.ReadFile(root, index)
+		if err != nil {
+			t.Fatal(err)
+		}
 
-	pages, err := fs.Glob(root, "docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+		pages, err := fs.Glob(root, pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
 
-	internals, err := fs.Glob(root, "docs/internals/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	listed := linkTargets(index, text)
-	for _, page := range slices.Concat(pages, internals) {
-		if page != index && !slices.Contains(listed, page) {
-			t.Errorf("%s does not link to %s", index, page)
+		listed := linkTargets(index, text)
+		for _, page := range pages {
+			if page != index && !slices.Contains(listed, page) {
+				t.Errorf("%s does not link to %s", index, page)
+			}
 		}
 	}
 }

@@ -6,5 +6,5 @@
 // whose size its cost depends on. TestTableCoversAllRequests fails until each Kafka request and each
 // RPC has a case or an entry in excuses.
 //
-// docs/internals/benchmark-methods.md describes the method.
+// test/bench/README.md describes the method.
 package admin

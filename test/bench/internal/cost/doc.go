@@ -9,5 +9,5 @@
 // CPU time to the servers. It never retries: an error code, such as after a leader change, fails
 // the run. Each run starts new servers, and ends by reading back all batches.
 //
-// The benchmark has no pass or fail thresholds. docs/internals/benchmark-methods.md describes the workloads.
+// The benchmark has no pass or fail thresholds. test/bench/README.md describes the workloads.
 package cost

@@ -1,7 +1,7 @@
 // Package soak runs a mixed Kafka workload on three multiraftd nodes for 30 minutes, and checks
 // that their memory, disk use and produce latency stay flat. Retention, log compaction and
 // transactions are active throughout. `make bench CASE=soak` builds and runs it, and
-// docs/internals/benchmark-methods.md describes the method.
+// test/bench/README.md describes the method.
 //
 //	bin/bench soak -duration 10m -warmup 3m -rate 20000 -profile bin/heap
 //
