@@ -198,6 +198,35 @@ func TestAuthorizerDeniesUntilMetadataIsCurrent(t *testing.T) {
 	}
 }
 
+// A cluster whose clients use certificates or tokens can enable authorization without a stored user.
+func TestStartingNodeEnforcesWithoutUsers(t *testing.T) {
+	for name, prepare := range map[string]func(*testMetadata, *Authorizer){
+		"admins": func(_ *testMetadata, g *Authorizer) { g.SetAdmins([]string{"User:root"}) },
+		"ACLs": func(c *testMetadata, _ *Authorizer) {
+			rule := acl.Rule{
+				Principal: "User:root", Host: acl.AnyHost, Operation: acl.Alter,
+				Pattern: acl.Pattern{Kind: acl.Cluster, Name: acl.ClusterResource.Name},
+			}
+			c.applyAccessChange(&metav1.ChangeAccess{Rules: []*metav1.Rule{metadata.RuleToProto(rule)}})
+		},
+	} {
+		c := newTestMetadata(t)
+		c.applyCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+			Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
+		caughtUp := false
+		g := NewAuthorizer(Config{Meta: c.machine.State, CaughtUp: func() bool { return caughtUp }})
+		prepare(c, g)
+		if !g.On() {
+			t.Errorf("On() with %s and stale metadata = false, want true", name)
+		}
+
+		caughtUp = true
+		if g.On() {
+			t.Errorf("On() with %s, current metadata and authorization disabled = true, want false", name)
+		}
+	}
+}
+
 func TestPasswordCachedUntilUserChanges(t *testing.T) {
 	c := newTestMetadata(t)
 	c.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})

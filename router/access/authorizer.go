@@ -38,7 +38,7 @@ type Config struct {
 	// started. A nil function counts as true.
 	//
 	// A node that has not caught up cannot know whether authorization was enabled while it was
-	// down. To be safe, it enforces ACLs if its metadata is empty or lists any users.
+	// down. To be safe, it enforces ACLs unless the cluster shows no sign of them.
 	CaughtUp func() bool
 	// Noted, if not nil, receives audit events for denials and administrative operations. It must
 	// not block.
@@ -72,7 +72,14 @@ func (g *Authorizer) On() bool {
 	meta := g.cfg.Meta()
 	return g.cfg.Insists || meta.Access().Authorization() ||
 		g.cfg.EnforcesUntilConfigured && meta.Access().Revision() == 0 ||
-		!caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
+		!caughtUp && g.mayHaveBeenEnabled(meta)
+}
+
+// mayHaveBeenEnabled reports whether metadata that may be outdated could be one change away from enabled
+// authorization. That change needs an administrator, which is a user, an ACL or one of Config.Admins.
+func (g *Authorizer) mayHaveBeenEnabled(meta *metadata.State) bool {
+	return len(meta.Nodes()) == 0 || len(meta.Access().Users()) > 0 || meta.Access().Preparing() ||
+		len(g.admins().principals) > 0
 }
 
 // HasCaughtUp is false while a starting node may not know the current users and passwords.
