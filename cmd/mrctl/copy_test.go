@@ -132,6 +132,19 @@ func TestCopyDryRunCountsRecords(t *testing.T) {
 	}
 }
 
+// A user who deletes the originals after a copy must learn of records that the filter could not judge.
+func TestCopyFailsIfFilterDoesNotApply(t *testing.T) {
+	t.Parallel()
+	c := startCopyCluster(t, 1)
+	c.store("src", 0, client.Record{Value: []byte(`{"customer":18}`)})
+
+	r := c.run(nil, "copy", "src", "dst", "--filter", ".value.customer != 17", "-o", "json")
+	if out := parseCopyOutput(t, r); r.exitCode != 1 || out.Complete || out.Copied != 1 ||
+		!strings.Contains(r.stderr, "did not apply to 2 records") {
+		t.Errorf("mrctl copy of plain text with a filter on a field = %+v, want an incomplete copy of 1 record", r)
+	}
+}
+
 // The rate makes partition 1 receive copies from partition 0 before it is read.
 func TestCopyIntoSourceEnds(t *testing.T) {
 	t.Parallel()

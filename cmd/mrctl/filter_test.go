@@ -25,7 +25,8 @@ func TestConsumeFiltersRecords(t *testing.T) {
 		code           int
 		stdout, stderr string
 	}{
-		{`.value.at | startswith("00:00:02")`, "", 0, "1\n3\n", "did not apply to 2 records"},
+		{`.value.at | startswith("00:00:02")`, "", 1, "1\n3\n", "did not apply to 2 records"},
+		{`.value.at? | startswith("00:00:02")`, "", 0, "1\n3\n", ""},
 		{`.headers.h == "v"`, "--max 2", 0, "2\n3\n", ""},
 		{`.key == "b"`, "--max 1 --follow", 0, "2\n", ""},
 		{`.key == 1`, "", 1, "", "comparison .key == 1 fits no record"},

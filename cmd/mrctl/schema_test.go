@@ -127,10 +127,12 @@ func TestReadDecodeFallsBackToBytes(t *testing.T) {
 	f.runAs("", "", "\x00\x00\x00\x00\x03\x0e:\x00\x00\x00\x00\x02\x00\n"+undecodable, "append", "t",
 		"--key-separator", ":", "--input", "bytes")
 
-	f.want("read t --decode", 0, "{}\n"+undecodable)
-	f.want("read t --decode", 0, "offset 2: the value is printed as bytes")
-	f.want("read t --decode --group g --print key,value", 0, "7\t{}\n")
-	f.want("read t --decode -o json", 0, `","key_decoded":7,"value_decoded":{}}`+"\n")
+	f.want("read t --decode", 1, "{}\n"+undecodable)
+	f.want("read t --decode", 1, "offset 2: the value is printed as bytes")
+	f.want("read t --decode", 1, "cannot decode 2 of the keys and values")
+	f.want("read t --decode --max 2", 0, "{}\nplain\n")
+	f.want("read t --decode --group g --print key,value", 1, "7\t{}\n")
+	f.want("read t --decode -o json", 1, `","key_decoded":7,"value_decoded":{}}`+"\n")
 }
 
 func TestDecodeCommitsNothingWithoutRegistry(t *testing.T) {

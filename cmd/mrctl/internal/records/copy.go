@@ -132,7 +132,6 @@ func (c *copyOptions) run(cmd *cobra.Command, cluster *client.Client) error {
 		defer registry.close()
 
 		job.selector = newRecordSelector(c.filter, registry.lookup, c.topic, c.Stderr)
-		defer job.selector.printSummary()
 	}
 
 	result, err := job.run(cmd.Context(), cluster)
@@ -144,10 +143,11 @@ func (c *copyOptions) run(cmd *cobra.Command, cluster *client.Client) error {
 			units.FormatCount(result.DeletedOffsets, "offset"), c.topic))
 	}
 
-	result.IsComplete = err == nil
 	if err == nil && c.filter != nil {
-		err = c.filter.CheckTypes()
+		err = job.selector.checkApplied()
 	}
+
+	result.IsComplete = err == nil
 	return errors.Join(err, c.PrintJSONOrText(c.Stdout, result, result.writeText))
 }
 

@@ -34,7 +34,9 @@ type decodingPrinter struct {
 	format     string // the value of --print
 	printPlain recordPrintFunc
 	stderr     io.Writer
-	failures   int
+	warnings   int
+	// undecoded counts the keys and values that were printed as bytes although they name a schema.
+	undecoded int64
 }
 
 func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partition uint32, r *client.Record) error {
@@ -66,6 +68,7 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 			return fmt.Errorf("partition %d, offset %d: %w; to print the bytes, omit --decode",
 				partition, r.Offset, err)
 		case err != nil:
+			p.undecoded++
 			p.warn(fmt.Errorf("partition %d, offset %d: the %s is printed as bytes: %w",
 				partition, r.Offset, field.name, err))
 		case decoded != nil && p.format == "json":
@@ -88,6 +91,14 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 	return p.printPlain(out, partition, &shown)
 }
 
+// checkDecoded returns an error if the output has bytes where the user expects JSON.
+func (p *decodingPrinter) checkDecoded() error {
+	if p.undecoded == 0 {
+		return nil
+	}
+	return fmt.Errorf("cannot decode %d of the keys and values, which were printed as bytes", p.undecoded)
+}
+
 // expectsSchema reports whether the topic has a subject for the part. It asks the registry only once.
 func (p *decodingPrinter) expectsSchema(ctx context.Context, part string) bool {
 	if exists, ok := p.hasSchema[part]; ok {
@@ -104,11 +115,11 @@ func (p *decodingPrinter) expectsSchema(ctx context.Context, part string) bool {
 }
 
 func (p *decodingPrinter) warn(err error) {
-	p.failures++
-	if p.failures <= decodeWarningsMax {
+	p.warnings++
+	if p.warnings <= decodeWarningsMax {
 		fmt.Fprintf(p.stderr, "mrctl: %v\n", err)
 	}
-	if p.failures == decodeWarningsMax {
+	if p.warnings == decodeWarningsMax {
 		fmt.Fprintln(p.stderr, "mrctl: further decoding errors are not reported")
 	}
 }

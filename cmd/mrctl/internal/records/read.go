@@ -78,8 +78,9 @@ With --rack, mrctl reads each partition from an up-to-date replica in that rack,
 the leader while there is no such replica. It prints the same records either way.
 
 With --decode, mrctl prints keys and values that start with a schema ID as JSON. If a
-record fits no schema, mrctl warns and prints the bytes. If the registry stays
-unavailable for --timeout, or denies access, mrctl fails and does not commit the record.
+record does not fit its schema, mrctl prints the bytes, continues, and exits with code 1.
+If the registry stays unavailable for --timeout, or denies access, mrctl fails and does
+not commit the record.
 
 With --filter, mrctl prints only the records that satisfy a condition in the syntax of
 jq. It can test .key, .value, .headers, .partition, .offset and .timestamp, and it decodes
@@ -179,14 +180,13 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 
 	if r.filter != nil {
 		r.selector = newRecordSelector(r.filter, registry.lookup, r.topic, r.Stderr)
-		defer r.selector.printSummary()
-		defer func() { err = cmp.Or(err, r.filter.CheckTypes()) }()
+		defer func() { err = cmp.Or(err, r.selector.checkApplied()) }()
 	}
 
 	if r.shouldDecode {
-		schemas, err := registry.open(cmd.Context())
-		if err != nil {
-			return err
+		schemas, openErr := registry.open(cmd.Context())
+		if openErr != nil {
+			return openErr
 		}
 
 		lookup := withRetries(schemas.Parsed, r.Timeout)
@@ -203,6 +203,7 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 			printPlain: r.writeRecord,
 			stderr:     r.Stderr,
 		}
+		defer func() { err = cmp.Or(err, printer.checkDecoded()) }()
 		r.writeRecord = func(out *bufio.Writer, partition uint32, record *client.Record) error {
 			return printer.print(cmd.Context(), out, partition, record)
 		}

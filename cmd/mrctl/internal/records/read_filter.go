@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
+	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -91,8 +92,11 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	return false, nil
 }
 
-func (s *recordSelector) printSummary() {
-	if s.skipped > 1 {
-		fmt.Fprintf(s.stderr, "mrctl: warning: the filter did not apply to %d records\n", s.skipped)
+// checkApplied returns an error if the result may lack records that the user meant to select.
+func (s *recordSelector) checkApplied() error {
+	if err := s.filter.CheckTypes(); err != nil || s.skipped == 0 {
+		return err
 	}
+	return fmt.Errorf("the filter did not apply to %s; to skip records that are plain text or lack the "+
+		"structure, put ? after the field, as in .value.status?", units.FormatCount(s.skipped, "record"))
 }
