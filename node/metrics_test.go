@@ -27,11 +27,9 @@ const metricsDocIntro = "# Metrics\n\n" +
 	"  A node exports `multiraft_group_*` metrics only for its %d Raft groups with the lowest IDs.\n" +
 	"  `multiraft_groups_without_series` counts the Raft groups that are left out.\n" +
 	"  `/debug/groups` lists all Raft groups on the node.\n" +
-	"- Histograms have 20 fixed buckets. Duration buckets range from 10 µs to 30 s.\n" +
-	"- Metrics are exported through the OpenTelemetry SDK.\n" +
-	"  The reference table gives the Prometheus name and the OpenTelemetry name of each metric.\n\n" +
+	"- Histograms have 20 fixed buckets. Duration buckets range from 10 µs to 30 s.\n\n" +
 	"## Metric reference\n\n" +
-	"| Metric | Type | Labels | OpenTelemetry name (unit) | Description |\n|---|---|---|---|---|\n"
+	"| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
 
 const labelsDocIntro = "\n## Label values\n\n" +
 	"The `group` label holds a Raft group ID, and the `peer` label holds a node ID.\n" +
@@ -45,12 +43,8 @@ func generateMetricsDoc(all []*metrics.Metric) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, metricsDocIntro, raftGroupSeriesMax)
 	for _, m := range all {
-		unit := ""
-		if u := m.Unit(); u != "" {
-			unit = " (" + u + ")"
-		}
-		fmt.Fprintf(&b, "| `%s%s` | %s | %s | `%s`%s | %s |\n",
-			metrics.Prefix, m.Name, m.Kind, joinInBackticks(m.Labels), m.OTelName(), unit, m.Help)
+		fmt.Fprintf(&b, "| `%s%s` | %s | %s | %s |\n",
+			metrics.Prefix, m.Name, m.Kind, joinInBackticks(m.Labels), m.Help)
 	}
 
 	b.WriteString(labelsDocIntro)

@@ -25,7 +25,7 @@ Each setting can be given as a flag, as an environment variable or in a YAML fil
 | Environment variable | 'MULTIRAFT_DATA_DIR=/data' |
 | YAML file given by '--config' | 'data-dir: /data' |
 
-A node reads its settings at startup and on a [reload](#reloading). The node refuses to start if the configuration file contains an unknown key. The node also refuses to start if an environment variable begins with 'MULTIRAFT_' but is not a setting of 'multiraftd' or 'mrctl'.
+A node reads its settings at startup and on a [reload](#reloading). It refuses to start if an environment variable begins with 'MULTIRAFT_' but is not a setting of 'multiraftd' or 'mrctl'.
 
 ## Value formats
 
@@ -44,34 +44,11 @@ multiraftd config check --config /etc/multiraftd/multiraftd.yaml
 multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 '''
 
-'config check' also fails for a value that is valid but probably not what you meant. It looks for these likely mistakes:
+'config check' also fails for a value that is valid but probably a mistake, because it has quotes, white space at its start or end, an invisible character or an unexpanded variable. Such a value is accepted if it is the path of an existing file or directory, or if you set 'as-given'. Otherwise 'multiraftd start', 'multiraftd dev' and a reload refuse it too. A node that last started with the same value only logs a warning, so that it can restart.
 
-- Typographic (curly) quotes.
-- Quotes around the value that have become part of the value.
-- White space at the start or end of the value.
-- A no-break space or an invisible character.
-- An unexpanded variable, such as '${ZONE}'.
+If all settings are valid, 'config check' also checks that the node could start on this machine. It checks the data directory, the listen addresses, the open file limit, and the files that the settings name. Run it as the user that runs the node, because the result depends on file permissions. It exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only'.
 
-Such a value is accepted if it is the path of an existing file or directory, or if you set 'as-given'. Otherwise 'multiraftd start', 'multiraftd dev' and a reload refuse it too. A node that last started with the same value only logs a warning, so that it can restart.
-
-'config check' reads the TLS, password and OAuth key files. If all settings are valid, the command also checks that the node could start on this machine:
-
-| Check | Examples of problems |
-|---|---|
-| Data directory | The directory is not writable, contains unrelated files, belongs to another node, has stored data that cannot be opened, or is empty while neither 'bootstrap' nor 'join' is set. |
-| Audit log | The directory of the audit log file is missing or not writable, or is the data directory. |
-| Listen addresses | An address is not local, is in use, or has the same port as another listener. |
-| Open file limit | 'client-connections-max' is too high for the open file limit of the shell that runs the check. |
-| Tiered storage | The credentials file is unreadable or contains no key. |
-| Trace exporter | The 'OTEL_*' environment variables conflict. |
-
-Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.
-
-'config check' changes no files and contacts no other node, but binds each listen address for a moment.
-
-You can run 'config check' while the node is running. The check then treats the ports of that node as free, and does not open the stored data. Instead, it compares the configuration with a file in which the running node has recorded its ID, its 'bootstrap' list and its listen addresses.
-
-Releases before 0.3.0 did not write that file. While a node runs such a release, 'config check' therefore does not check the node ID, the 'bootstrap' list, or whether ports are in use.
+'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running. It then treats the ports of that node as free, and does not open the stored data.
 
 ## Reloading
 
