@@ -124,7 +124,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
 	go test ./router/broker/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
-	go test -p 1 ./node ./cmd/multiraftd ./cmd/mrctl ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
+	go test -p 1 ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
 release-check: ## run every kind of suite, or continue an interrupted run (under 2 hours; JOBS='upgrade s3' repeats these)
 	@exec .ci/release-check $(JOBS)

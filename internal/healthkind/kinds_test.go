@@ -17,6 +17,7 @@ func TestKindsMatchManual(t *testing.T) {
 		}
 
 		_, text, _ = bytes.Cut(text, []byte(start))
+		text, _, _ = bytes.Cut(text, []byte("\n#")) // the next heading
 		for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(text, -1) {
 			kinds = append(kinds, string(match[1]))
 		}
@@ -25,7 +26,7 @@ func TestKindsMatchManual(t *testing.T) {
 	}
 
 	declared := find("kinds.go", "const", `= "(.*)"`)
-	documented := find("../../docs/health-findings.md", "## Kinds", "[|,] `([a-z-]+)`")
+	documented := find("../../docs/monitoring.md", "### Finding kinds", "[|,] `([a-z-]+)`")
 	if len(declared) == 0 || !slices.Equal(declared, slices.Compact(documented)) {
 		t.Errorf("declared kinds = %q, want those of the manual, %q", declared, documented)
 	}

@@ -1,6 +1,6 @@
 // Package trace defines the tracing types that all packages share: Context, which identifies a span
 // of a sampled trace as in W3C Trace Context; Span, a plain data structure; and the span and
-// attribute names that docs/traces.md lists.
+// attribute names that docs/monitoring.md lists.
 //
 // It does not sample, store or export spans, and it does not read the clock. Each instrumented
 // package declares a Tracer interface for that, which node/tracing implements. The simulator has no

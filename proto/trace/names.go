@@ -79,7 +79,7 @@ const (
 	AttrClientAddress      = "client.address"
 )
 
-// Spans describes every span. The table in docs/traces.md must match it.
+// Spans describes every span. The list in docs/monitoring.md must match it.
 var Spans = []Name{
 	{SpanClientAppend,
 		"The client's span for one record batch, from the first send to the acknowledgment, including retries."},
@@ -152,7 +152,7 @@ var Spans = []Name{
 	{SpanTransactionEnd, "A participant's Raft command that stores the result of a transaction there."},
 }
 
-// Attributes describes every attribute. The table in docs/traces.md must match it.
+// Attributes describes every attribute. The list in docs/monitoring.md must match it.
 var Attributes = []Name{
 	{AttrNode, "Node ID. This is a resource attribute of the process, not a span attribute."},
 	{AttrGroup, "Raft group ID."},

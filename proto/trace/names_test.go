@@ -12,36 +12,23 @@ import (
 )
 
 func TestNamesMatchDocumentation(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/traces.md")
+	doc, err := os.ReadFile("../../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	// Skip to the table of spans. docs/traces.md has an unrelated table of variables before it.
-	_, tables, found := strings.Cut(string(doc), "\n| Span |")
-	if !found {
-		t.Fatal("docs/traces.md has no table of spans")
-	}
-
-	rows := map[string]bool{}
-	for line := range strings.Lines(tables) {
-		if strings.HasPrefix(line, "| `") {
-			rows[strings.TrimSpace(line)] = true
-		}
-	}
-
 	named := map[string]bool{}
-	for _, n := range append(append([]Name{}, Spans...), Attributes...) {
-		named[n.Name] = true
-		row := fmt.Sprintf("| `%s` | %s |", n.Name, n.Means)
-		if !rows[row] {
-			t.Errorf("docs/traces.md lacks the row %s", row)
+	for label, names := range map[string][]Name{"Spans": Spans, "Attributes": Attributes} {
+		var quoted []string
+		for _, n := range names {
+			named[n.Name] = true
+			quoted = append(quoted, "`"+n.Name+"`")
 		}
-		delete(rows, row)
-	}
 
-	for row := range rows {
-		t.Errorf("docs/traces.md has the row %s, want only rows that match Spans or Attributes", row)
+		line := fmt.Sprintf("\n%s: %s.\n", label, strings.Join(quoted, ", "))
+		if !strings.Contains(string(doc), line) {
+			t.Errorf("docs/monitoring.md lacks the line%s", line)
+		}
 	}
 
 	for _, name := range declaredNameConstants(t) {

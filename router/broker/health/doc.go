@@ -7,5 +7,5 @@
 // A finding states what is wrong, why, and what to try. It is either a problem, which makes the
 // cluster unhealthy, or an informational note. The API lists problems twice: in "reasons" with one
 // finding for each Raft group, and in "problems" with one for each cause ([ClusterView.ByCause]).
-// docs/troubleshooting.md must list every finding, which test/layers checks.
+// A finding needs a section in docs/troubleshooting.md only if its advice is not the whole fix.
 package health

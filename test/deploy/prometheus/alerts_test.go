@@ -2,7 +2,6 @@ package prometheus
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -156,16 +155,17 @@ func TestAlertsHaveTroubleshootingDocs(t *testing.T) {
 	}
 }
 
-// TestAlertTableMatchesRules checks that docs/monitoring.md lists each alert with its severity and
-// duration. It also checks that the docs name no alert that does not exist.
+// TestAlertTableMatchesRules checks that the table in docs/monitoring.md lists exactly the critical
+// alerts. It also checks that the docs name no alert that does not exist.
 func TestAlertTableMatchesRules(t *testing.T) {
 	page := readFile(t, "../../docs/monitoring.md")
 	var r alertRuleFile
 	decodeStrict(t, "alerts.yaml", &r)
 	for _, rule := range r.Groups[0].Rules {
-		row := fmt.Sprintf("(?m)^\\| `%s` \\| %s \\| [^|]+ \\| %s ?\\|$", rule.Alert, rule.Labels["severity"], rule.For)
-		if !regexp.MustCompile(row).Match(page) {
-			t.Errorf("docs/monitoring.md has no row that matches %s", row)
+		isListed := bytes.Contains(page, []byte("\n| `"+rule.Alert+"` |"))
+		if severity := rule.Labels["severity"]; isListed != (severity == "critical") {
+			t.Errorf("docs/monitoring.md lists the %s alert %s = %t, want %t",
+				severity, rule.Alert, isListed, !isListed)
 		}
 	}
 

@@ -81,7 +81,8 @@ a line.
 
 With --input json, each line is a whole record, as "mrctl consume --print json" prints
 it: a key, a value, headers and a timestamp. The text is decoded as with --input text,
-and blank lines are skipped.
+and blank lines are skipped. Only "value" or "value_base64" is required, and null is a
+tombstone. A line has at most 64 MiB.
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
 key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_random to
@@ -96,7 +97,21 @@ given offset. Otherwise nothing is stored, and the error shows where the partiti
 With --encode, each line is JSON, as "mrctl consume --decode" prints it. mrctl stores it as
 Avro, Protobuf or JSON with the ID of the latest schema of the subject TOPIC-value. It
 skips blank lines, and stops at the first line that does not fit the schema. Without
---encode, a topic that has a schema needs --input bytes.`
+--encode, a topic that has a schema needs --input bytes. mrctl refuses a schema that has
+a rule set, because it cannot run rules such as field encryption. The JSON forms are:
+
+  bytes             A string in base64.
+  float, double     A number, "NaN", "Infinity" or "-Infinity".
+  decimal           A number, which is never rounded.
+  Avro date, time   "2026-01-31", "12:30:00.123", "2026-01-31T12:30:00.123Z", or the
+                    stored integer. Only a local timestamp has no time zone.
+  Avro record       An object. An omitted field gets its default.
+  Avro union        The value, or an object that names the branch, such as {"long":1}.
+                    A number takes the first of int, long, double and float that fits.
+  Protobuf message  An object with field names or JSON names. The well-known types have
+                    Protobuf's JSON form.
+  JSON Schema       Any valid value. A schema that names no draft is read as draft 7,
+                    and "format" is not checked.`
 
 // NewAppendCommand returns the "mrctl produce" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {

@@ -84,7 +84,7 @@ not commit the record.
 
 With --filter, mrctl prints only the records that satisfy a condition in the syntax of
 jq. It can test .key, .value, .headers, .partition, .offset and .timestamp, and it decodes
-keys and values that have a schema. See docs/filters.md.`
+keys and values that have a schema. See docs/mrctl.md#filters.`
 
 // NewReadCommand returns the "mrctl consume" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
