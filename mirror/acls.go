@@ -156,6 +156,11 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 	}
 
 	for _, resource := range resources {
+		resourceType := resource.ResourceType.String()
+		if acl.Kind(resource.ResourceType) == acl.Subject {
+			resourceType = "SUBJECT" // Kafka has no name for it
+		}
+
 		for _, entry := range resource.ACLs {
 			rule, err := clusters.ConvertACL(resource, entry)
 			if err == nil && becomesStrict && allowsGroupPath(rule) {
@@ -163,7 +168,7 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 			}
 
 			subject := fmt.Sprintf("ACL %v %s %v on %v %s",
-				entry.PermissionType, entry.Principal, entry.Operation, resource.ResourceType, resource.ResourceName)
+				entry.PermissionType, entry.Principal, entry.Operation, resourceType, resource.ResourceName)
 
 			switch {
 			case err == nil:

@@ -291,3 +291,33 @@ func TestRunRefusesTakenQueueName(t *testing.T) {
 		s.wantRunRefused(s.asCopierUser(), copier.Config{}, "--no-queues", "jobs")
 	})
 }
+
+func TestProtectionCoversSubjects(t *testing.T) {
+	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
+		s.old.createTopic(source.SchemasTopic, 1)
+		s.old.addACLs(client.Deny("eve", "describe", "subject:orders-value"),
+			client.Deny("*", "write", "subject:acme/*"), client.Allow("app", "read", "subject:acme/*"))
+
+		s.runAsCopierUser(copier.Config{Omissions: clusters.Omissions{NoSchemas: true}})
+		s.here.AwaitCopyOf(s.old, "orders")
+		if got := s.here.denies(); len(got) > 0 {
+			s.t.Errorf("DENY ACLs without the schemas = %q, want none", got)
+		}
+
+		s.runAsCopierUser(copier.Config{})
+		s.here.AwaitCopyOf(s.old, source.SchemasTopic)
+		want := []string{"User:* write acme/", "User:eve describe orders-value"}
+		if got := slices.Sorted(slices.Values(s.here.denies())); !slices.Equal(got, want) {
+			s.t.Errorf("DENY ACLs = %q, want %q", got, want)
+		}
+
+		_, err := CopyACLs(s.t.Context(), s.asCopierUser(), false)
+		testkit.Must(s.t, err)
+		rules, err := s.here.ListRules(s.t.Context(), "")
+		testkit.Must(s.t, err)
+		rules = slices.DeleteFunc(rules, func(r *multiraftv1.AccessRule) bool { return r.GetKind() != "subject" })
+		if len(rules) != 3 {
+			s.t.Errorf("ACLs on subjects after CopyACLs() = %v, want all 3", rules)
+		}
+	})
+}

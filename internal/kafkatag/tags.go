@@ -36,6 +36,9 @@ const (
 	DeadLettersApproved Tag = 10_007
 	// StrictACLs comes with Authorization in a response, and marks a cluster with raftcore.FeatureStrictACLs.
 	StrictACLs Tag = 10_008
+	// SubjectACLs in a DescribeAcls request asks for the ACLs on subjects too. The response lists them like
+	// the others, with acl.Subject as their resource type.
+	SubjectACLs Tag = 10_009
 )
 
 // Mark adds t without a value.

@@ -42,7 +42,7 @@ type PlanConfig struct {
 
 // Plan holds what must be in this cluster before the records of some topics.
 type Plan struct {
-	// MissingDenies holds the source's DENY ACLs on the topics that this cluster lacks.
+	// MissingDenies holds the source's DENY ACLs on the topics and their schemas that this cluster lacks.
 	MissingDenies []acl.Rule
 	// Obstacles holds a *copyplan.Obstacle for each kind of state that cannot be copied.
 	Obstacles []error

@@ -174,9 +174,12 @@ func topicACLs(
 	return acl.New(slices.Collect(maps.Keys(rules))), nil
 }
 
+// coversAny counts an ACL on any subject as one on _schemas, because that topic holds all subjects.
 func coversAny(r kmsg.DescribeACLsResponseResource, sortedTopics []string) bool {
 	i, isEqual := slices.BinarySearch(sortedTopics, r.ResourceName)
 	switch {
+	case acl.Kind(r.ResourceType) == acl.Subject:
+		return slices.Contains(sortedTopics, source.SchemasTopic)
 	case r.ResourceType != kmsg.ACLResourceTypeTopic:
 		return false
 	case r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed:
@@ -187,7 +190,9 @@ func coversAny(r kmsg.DescribeACLsResponseResource, sortedTopics []string) bool 
 
 // isFence reports whether a DENY stops all producers, as an operator does at the source before a
 // promotion. Here it would stop the copier, and then the producers that have moved.
-func isFence(r acl.Rule) bool { return r.Principal == acl.AnyPrincipal && r.Operation == acl.Write }
+func isFence(r acl.Rule) bool {
+	return r.Kind == acl.Topic && r.Principal == acl.AnyPrincipal && r.Operation == acl.Write
+}
 
 func allowsAnonymousRead(rules *acl.Rules, hasStrictACLs bool, topic string) bool {
 	anonymous := acl.Caller{Principal: acl.AnonymousPrincipal, AnonymousIsUser: !hasStrictACLs}

@@ -82,6 +82,7 @@ func (s *Cluster) describeACLs(ctx context.Context) (*kmsg.DescribeACLsResponse,
 	req.Operation = kmsg.ACLOperationAny
 	req.PermissionType = kmsg.ACLPermissionTypeAny
 	kafkatag.Authorization.Mark(&req.UnknownTags)
+	kafkatag.SubjectACLs.Mark(&req.UnknownTags)
 
 	resp, err := req.RequestWith(ctx, s.Client)
 	if err == nil {

@@ -55,9 +55,15 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 	}
 
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
-	if err == nil {
-		resp.Resources = groupACLsByResourcePattern(withKafkaTypes(newACLIndex(all, 1).selectMatching(f)))
+	if err != nil {
+		return resp
 	}
+
+	matching := newACLIndex(all, 1).selectMatching(f)
+	if !kafkatag.SubjectACLs.IsIn(&req.UnknownTags) {
+		matching = withKafkaTypes(matching)
+	}
+	resp.Resources = groupACLsByResourcePattern(matching)
 	return resp
 }
 
