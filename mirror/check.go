@@ -231,6 +231,7 @@ func (c *checker) checkQueues(queues []source.Queue, topics clusters.Filter) {
 func (c *checker) checkPlan(ctx context.Context, topics, groups clusters.Filter) {
 	plan, err := c.PlanCopy(ctx, c.meta, c.mirrors, clusters.PlanConfig{
 		Omissions: c.omissions, Topics: topics.TopicsToCopy(c.meta, c.mirrors, false), Groups: groups,
+		Everything: clusters.EverythingIn([]clusters.Filter{topics}, []clusters.Filter{groups}),
 	})
 	if err != nil {
 		c.result.addError("ACLs and schemas", err)

@@ -5,12 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
@@ -165,40 +161,4 @@ func TestCheckReviewsBrokerSettings(t *testing.T) {
 			t.Errorf("reviewBrokerSettings(%q minutes) = %v, want %d notes", minutes, f, notes)
 		}
 	}
-}
-
-func TestCheckWarnsOfHiddenTopics(t *testing.T) {
-	testkit.Integration(t)
-	t.Parallel()
-	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
-		here := startNodeWith(t)
-		old := startWithAuthorization(t,
-			client.Allow(copierUser, "describe", "cluster"),
-			client.Allow(copierUser, "read", "topic:orders"),
-			client.Allow(copierUser, "read", "topic:absent"))
-		old.addACLs(client.Allow("hr", "read", "topic:salaries"), client.Allow("hr", "read", "topic:staff.*"))
-		old.createTopic("orders", 1)
-		old.createTopic("salaries", 1)
-
-		cfg := source.Config{Dial: testkit.NetworkOf(t).Dial, Brokers: old.Nodes.Configs[1].KafkaAddrs}
-		kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
-		testkit.Must(t, err)
-		defer kafka.Close()
-		check := func() []Finding {
-			return runCheckStep(t, clusters.NewPair(kafka, here.Client), time.Time{}, (*checker).checkCluster).Notes
-		}
-
-		notes := check()
-		wantFinding(t, notes, `["salaries" "staff.*"]`)
-		wantFinding(t, notes, "may not describe all topics")
-		wantFinding(t, notes, "DescribeConfigs on the cluster")
-
-		old.addACLs(client.Allow(copierUser, "describe", "topic:*"))
-		if notes := check(); strings.Contains(fmt.Sprint(notes), "hidden") {
-			t.Errorf("notes = %v, want none about hidden topics", notes)
-		}
-		if topics, err := old.ListTopics(t.Context()); err != nil || len(topics) != 2 {
-			t.Errorf("the source's topics = %v, %v, want no new one", topics, err)
-		}
-	})
 }

@@ -59,7 +59,7 @@ func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 	refusedUntil := func(s *scene, fix func()) {
 		s.grantOrders()
 		s.cfg.Omissions = onlyRecords
-		s.run(copier.Config{Omissions: onlyRecords})
+		s.run(copier.Config{Omissions: onlyRecords, Topics: s.visible(), Groups: s.visible()})
 		s.here.AwaitCopyOf(s.old, "orders")
 		_, err := Promote(s.t.Context(), s.asCopierUser(), s.cfg)
 		wantErrorWith(s.t, err, safety.ShowCoordinators.For(""))

@@ -246,7 +246,9 @@ func migrateFromMockMSK(t *testing.T, login string) {
 
 	cfg := testPromoteConfig()
 	cfg.Omissions.NoProtection = true
-	result, err = Check(t.Context(), pair, CheckConfig{Omissions: cfg.Omissions, ScanTime: time.Minute})
+	all := clusters.Filter{Include: patterns(t, ".*")} // IAM policies can hide any topic or consumer group
+	result, err = Check(t.Context(), pair,
+		CheckConfig{Topics: all, Groups: all, Omissions: cfg.Omissions, ScanTime: time.Minute})
 	testkit.Must(t, err)
 	if len(result.Problems) > 0 || result.Topics != 1 || result.Groups != 1 {
 		t.Errorf("Check() = %+v, want one topic, one group and no problem", result)
@@ -257,7 +259,7 @@ func migrateFromMockMSK(t *testing.T, login string) {
 	wantFinding(t, result.Notes, "the source does not offer this request compare the ACLs and users by hand")
 
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil))
-	here.followPair(pair, copier.Config{Omissions: cfg.Omissions, Logger: logger})
+	here.followPair(pair, copier.Config{Topics: all, Groups: all, Omissions: cfg.Omissions, Logger: logger})
 	here.AwaitCopyOf(old, "orders")
 	_, err = Promote(t.Context(), pair, cfg)
 	testkit.Must(t, err)

@@ -58,7 +58,7 @@ func (c *testCluster) copierAuditLines() (lines string) {
 }
 
 // followAsCopierUser runs a copier until the test ends, and returns its clients.
-func (c *testCluster) followAsCopierUser(old *testCluster) *clusters.Pair {
+func (c *testCluster) followAsCopierUser(old *testCluster, topics clusters.Filter) *clusters.Pair {
 	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial, Brokers: old.Nodes.Configs[1].KafkaAddrs}
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(c.t, err)
@@ -68,7 +68,7 @@ func (c *testCluster) followAsCopierUser(old *testCluster) *clusters.Pair {
 	result := make(chan error)
 	go func() {
 		logger := slog.New(slog.NewTextHandler(c.t.Output(), nil))
-		result <- copier.Run(c.t.Context(), pair, copier.Config{Logger: logger})
+		result <- copier.Run(c.t.Context(), pair, copier.Config{Topics: topics, Logger: logger})
 	}()
 	c.t.Cleanup(func() { testkit.Must(c.t, <-result) })
 	return pair
@@ -98,7 +98,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		auditLines := func() string { return old.copierAuditLines() + here.copierAuditLines() }
 
 		old.createTopic("orders", 1)
-		pair := here.followAsCopierUser(old)
+		pair := here.followAsCopierUser(old, clusters.Filter{Include: patterns(t, "orders")})
 		here.AwaitCopyOf(old, "orders")
 
 		_, _, err := old.AddPartitions(t.Context(), "orders", 2)

@@ -83,6 +83,7 @@ func TestProtectionRefusesOpenTarget(t *testing.T) {
 		s.old.removeACL(client.Allow(copierUser, "describe", "cluster"))
 		s.wantRunRefused(s.asCopierUser(), copier.Config{}, "--no-protection", "authorization is off here")
 
+		s.grant("describe", "cluster")
 		omissions := clusters.Omissions{NoProtection: true}
 		s.runAsCopierUser(copier.Config{Omissions: omissions})
 		s.here.AwaitCopyOf(s.old, "orders")

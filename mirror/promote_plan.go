@@ -11,9 +11,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// risksOfPlan repeats the copier's check of the protection and the schemas, and sets r.plan.
+// risksOfPlan repeats the copier's check of the selection, the protection and the schemas, and sets r.plan.
 func (p *promoter) risksOfPlan(ctx context.Context, r *inspection) (risks safety.Risks) {
-	cfg := clusters.PlanConfig{Omissions: p.cfg.Omissions}
+	cfg := clusters.PlanConfig{Omissions: p.cfg.Omissions, Everything: p.everythingIn(r)}
 	for _, t := range r.following() {
 		cfg.Topics = append(cfg.Topics, t.GetName())
 	}
@@ -38,6 +38,30 @@ func (p *promoter) risksOfPlan(ctx context.Context, r *inspection) (risks safety
 		risks = append(risks, risksOfUnselectedSchemas(r.mirrors, r.selected())...)
 	}
 	return risks
+}
+
+// everythingIn returns the parts that neither the promotion nor the copiers have selected explicitly.
+func (p *promoter) everythingIn(r *inspection) clusters.Everything {
+	if len(r.following()) == 0 {
+		return clusters.Everything{}
+	}
+
+	var topics, groups []clusters.Filter
+	if len(p.cfg.Topics) == 0 {
+		for _, f := range p.topicFiltersOf(r) {
+			excluded := slices.Concat(f.Exclude, p.cfg.ExcludeTopics)
+			topics = append(topics, clusters.Filter{Include: f.Include, Exclude: excluded})
+		}
+	}
+
+	selector := p.newGroupSelector(r)
+	for _, t := range r.following() {
+		// Without a stored filter, a promotion needs a current report from the copier, which checks too.
+		if f := selector.byTopic[t.GetTopicId()]; f != nil {
+			groups = append(groups, *f)
+		}
+	}
+	return clusters.EverythingIn(topics, groups)
 }
 
 func riskOfObstacle(err error) safety.Risk {

@@ -184,25 +184,14 @@ func TestCheckPermissionFixesWork(t *testing.T) {
 			s.grant("describe", "cluster")
 			s.wantSolved(s.checkAsCopier().Findings, "disk space")
 		},
-		"hidden topics": func(s *scene) {
-			s.old.addACLs(client.Allow("shop", "read", "topic:orders"))
-			s.grant("describe", "cluster")
-			s.wantFix(s.checkAsCopier().Notes, "allow the user to Read and DescribeConfigs on them")
-			s.grantOrders()
-			s.wantSolved(s.checkAsCopier().Findings, "ACLs name topics")
-
-			s.wantFix(s.checkAsCopier().Notes, "allow the user to Read and DescribeConfigs on them")
-			s.grant("read", "topic:*")
-			s.grant("describe-configs", "topic:*")
-			s.wantSolved(s.checkAsCopier().Findings, "hidden topics")
-		},
 		"consumer group": func(s *scene) {
 			s.old.commit("billing", 1)
 			s.grantOrders()
 			s.grant("describe", "cluster")
 			s.wantFix(s.checkAsCopier().Problems, "Describe the group, or leave it out with --exclude-group")
 
-			without := CheckConfig{Omissions: onlyRecords, Groups: clusters.Filter{Exclude: patterns(s.t, "billing")}}
+			without := CheckConfig{Omissions: onlyRecords, Topics: s.visible()}
+			without.Groups.Exclude = patterns(s.t, "billing")
 			s.wantSolved(s.checkWith(s.asCopierUser(), without).Findings, "billing")
 			s.grant("describe", "group:billing")
 			s.wantSolved(s.checkAsCopier().Findings, "billing")
@@ -228,9 +217,12 @@ func (s *scene) selecting(topic string) CheckConfig {
 	return CheckConfig{Topics: clusters.Filter{Include: patterns(s.t, topic)}}
 }
 
+// visible selects whatever the source lists, also if it hides something.
+func (s *scene) visible() clusters.Filter { return clusters.Filter{Include: patterns(s.t, ".*")} }
+
 func (s *scene) checkAsCopier() *CheckResult {
 	s.t.Helper()
-	return s.checkWith(s.asCopierUser(), CheckConfig{Omissions: onlyRecords})
+	return s.checkWith(s.asCopierUser(), CheckConfig{Omissions: onlyRecords, Topics: s.visible(), Groups: s.visible()})
 }
 
 // grant gives copierUser a permission at the source.

@@ -383,7 +383,7 @@ func TestPermissionRemediesWork(t *testing.T) {
 			client.Allow(copierUser, "describe", "topic:*"), client.Allow(copierUser, "describe", "group:*"))
 		old.createTopic("orders", 1)
 		old.Produce("orders", "a")
-		here.followAsCopierUser(old)
+		here.followAsCopierUser(old, clusters.Filter{})
 
 		s := newScene(t, old, here)
 		s.awaitFinding(safety.GrantAtSource.For("orders"))

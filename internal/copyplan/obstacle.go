@@ -8,6 +8,10 @@ import (
 // ErrRefused matches every Obstacle.
 var ErrRefused = errors.New("the copy would be incomplete")
 
+// Selection is the Kind of an obstacle that keeps a command from finding all that it is to copy. It has no
+// row in Table and no flag, because the operator can select less instead.
+const Selection Kind = "selection"
+
 // Obstacle is a reason why one kind of state cannot be copied.
 type Obstacle struct {
 	Kind    Kind
@@ -19,6 +23,10 @@ type Obstacle struct {
 }
 
 func (o *Obstacle) Error() string {
+	if o.Kind == Selection {
+		return fmt.Sprintf("%s; %s", o.Problem, o.Remedy)
+	}
+
 	giveUp := fmt.Sprintf("pass %s to give up %s", o.Kind.Row().Flag, o.Kind)
 	if o.Remedy == "" {
 		return fmt.Sprintf("%s; %s", o.Problem, giveUp)

@@ -38,6 +38,8 @@ type PlanConfig struct {
 	// Groups selects the queues. They are checked only if no topic follows a source yet, because a queue that
 	// cannot be copied must not stop a running mirror.
 	Groups Filter
+	// Everything holds the parts of the selection of which the source must hide nothing.
+	Everything Everything
 }
 
 // Plan holds what must be in this cluster before the records of some topics.
@@ -48,13 +50,14 @@ type Plan struct {
 	Obstacles []error
 }
 
-// PlanCopy checks that the topics can be copied with their protection, schemas and queues. It
-// changes neither cluster. An error means that the check could not be finished.
+// PlanCopy checks that the source hides nothing that is selected, and that the topics can be copied
+// with their protection, schemas and queues. It changes neither cluster. An error means that the
+// check could not be finished.
 func (c *Pair) PlanCopy(
 	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse, cfg PlanConfig,
 ) (plan Plan, err error) {
-	if len(cfg.Topics) == 0 {
-		return plan, nil
+	if len(cfg.Topics) == 0 { // the source may hide them all, but nothing else is left to check
+		cfg.Omissions = Omissions{NoProtection: true, NoSchemas: true, NoQueues: true}
 	}
 
 	if !cfg.NoQueues && len(Following(mirrors.GetTopics())) == 0 {
@@ -62,12 +65,14 @@ func (c *Pair) PlanCopy(
 			plan.Obstacles = append(plan.Obstacles, obstacle)
 		}
 	}
-	if cfg.NoProtection && cfg.NoSchemas {
+
+	needsACLs := !cfg.NoProtection || len(cfg.Everything.flags()) > 0
+	if !needsACLs && cfg.NoSchemas {
 		return plan, nil
 	}
 
 	protection, err := c.Source.ReadProtection(ctx, meta)
-	if err != nil && !cfg.NoProtection {
+	if err != nil && needsACLs {
 		return plan, err
 	}
 	mayHideTopics := protection.IsEnforced || err != nil
@@ -75,7 +80,10 @@ func (c *Pair) PlanCopy(
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	var protectionErr, schemasErr error
+	var hiddenErr, protectionErr, schemasErr error
+	if protection.IsEnforced {
+		hiddenErr = c.checkNothingHidden(ctx, meta, mirrors, protection, cfg.Everything)
+	}
 	if protection.IsEnforced && !cfg.NoProtection {
 		plan.MissingDenies, protectionErr = c.planProtection(ctx, protection, cfg.Topics)
 	}
@@ -84,7 +92,7 @@ func (c *Pair) PlanCopy(
 	}
 
 	var failure error
-	for _, err := range []error{protectionErr, schemasErr} {
+	for _, err := range []error{protectionErr, schemasErr, hiddenErr} {
 		if errors.Is(err, copyplan.ErrRefused) {
 			plan.Obstacles = append(plan.Obstacles, err)
 		} else {

@@ -31,6 +31,7 @@ func (a *admission) admit(ctx context.Context, meta *source.Metadata, mirrors *m
 	a.admitted, a.checkedAt = map[string]bool{}, time.Now()
 	plan, err := a.PlanCopy(ctx, meta, mirrors, clusters.PlanConfig{
 		Omissions: a.cfg.Omissions, Topics: topics, Existing: a.cfg.Existing, Groups: a.cfg.Groups,
+		Everything: clusters.EverythingIn([]clusters.Filter{a.cfg.Topics}, []clusters.Filter{a.cfg.Groups}),
 	})
 	if err := errors.Join(append(plan.Obstacles, err)...); err != nil {
 		return err

@@ -109,7 +109,7 @@ func (s *Cluster) FindDeniedTopics(ctx context.Context, broker int32, names []st
 
 		resp, err := req.RequestWith(ctx, s.Client.Broker(int(broker)))
 		if err != nil {
-			return nil, fmt.Errorf("look up the topics that the source's ACLs name: %w", err)
+			return nil, fmt.Errorf("look up the topics that the source may hide: %w", err)
 		}
 		for _, t := range resp.Topics {
 			if t.ErrorCode == kerr.TopicAuthorizationFailed.Code && t.Topic != nil && slices.Contains(chunk, *t.Topic) {
