@@ -224,6 +224,14 @@ func (c *checker) checkQueues(queues []source.Queue, topics clusters.Filter) {
 		if err != nil {
 			c.result.addProblem("queue "+q.Name, err.Error(), safety.FixOrOmitQueue.For(q.Name))
 		}
+
+		for _, name := range q.WithDeadRecords {
+			// The inspection covers mirrored topics.
+			isMirror := func(t *multiraftv1.MirroredTopic) bool { return t.GetName() == name }
+			if topics.Matches(name) && !slices.ContainsFunc(c.mirrors.GetTopics(), isMirror) {
+				c.result.addRisks(clusters.RisksOfDeadRecords(q, name))
+			}
+		}
 	}
 }
 

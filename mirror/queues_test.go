@@ -246,3 +246,84 @@ func TestQueueKeepsApprovalOfDeadLetters(t *testing.T) {
 		})
 	})
 }
+
+// rejectFirstJob creates the queue "jobs", in which the first record of "orders" is dead and the second finished.
+func (c *testCluster) rejectFirstJob() {
+	c.t.Helper()
+	c.createQueueAtStart("jobs", "orders")
+	resp, err := c.Queues().Receive(c.t.Context(), &multiraftv1.ReceiveRequest{Group: "jobs", WaitMs: 3000})
+	testkit.Must(c.t, err)
+
+	_, err = c.Queues().Acknowledge(c.t.Context(), "jobs", resp.GetRecords()[0].GetReceipt(),
+		multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_REJECT)
+	testkit.Must(c.t, err)
+	c.finishJobs("jobs", 1)
+}
+
+const deadRecordsObstacle = "queue jobs would lose its dead records in topic orders"
+
+func TestQueueDeadRecordsBlockPromotion(t *testing.T) {
+	for name, remedy := range map[string]func(*scene) (wantJobs []string){
+		"retry": func(s *scene) []string {
+			_, err := s.old.Queues().RetryDead(s.t.Context(),
+				&multiraftv1.RetryDeadRecordsRequest{Group: "jobs", TopicId: s.old.describe("orders").GetTopicId()})
+			testkit.Must(s.t, err)
+			return []string{"a", "b"}
+		},
+		"reset": func(s *scene) []string {
+			reset := &multiraftv1.ResetQueueRequest{Group: "jobs", Topic: "orders", Offsets: map[uint32]int64{0: 2}}
+			testkit.Must(s.t, s.old.Queues().Reset(s.t.Context(), reset))
+			return nil
+		},
+		"dead-letter topic": func(s *scene) []string {
+			_, _, err := s.old.CreateTopicOf(s.t.Context(), client.NewRequestID(), client.NewTopic{
+				Name: "dlq", Partitions: 1, Replicas: 1,
+				Settings: map[string]string{"errors.deadletterqueue.group.enable": "true"},
+			})
+			testkit.Must(s.t, err)
+			s.old.alterQueue(&multiraftv1.AlterQueueRequest{
+				Group: "jobs", Settings: map[string]string{share.ConfigDeadLetterTopic: "dlq"},
+			})
+
+			s.wait(time.Minute)
+			if end := s.here.describe("dlq").GetPartitions()[0].GetHighWatermark(); end != 1 {
+				s.t.Errorf("the copy of the dead-letter topic has %d records, want 1", end)
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withScene(t, func(s *scene) {
+				s.old.rejectFirstJob()
+				s.here.awaitStart(2)
+				s.wantRefusal(deadRecordsObstacle, "mrctl queue retry")
+
+				want := remedy(s)
+				s.mustPromote()
+				s.here.wantJobs("jobs", want...)
+			})
+		})
+	}
+}
+
+// Dead records are normal in a primary, so they must not make its standby unhealthy.
+func TestQueueDeadRecordsAreListedByForce(t *testing.T) {
+	testkit.Integration(t)
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		s := newScene(t, old, here)
+		old.Produce("orders", "a", "b")
+		old.rejectFirstJob()
+		wantFinding(t, s.runCheck(CheckConfig{}).Problems, deadRecordsObstacle)
+
+		s.run(copier.Config{})
+		here.awaitStart(2)
+		s.wait(2 * copier.RoundInterval)
+		here.awaitNoProblem()
+		wantFinding(t, s.runCheck(CheckConfig{}).Problems, deadRecordsObstacle)
+
+		old.Nodes.Stop(1)
+		s.stop()
+		s.wait(5 * time.Second)
+		wantText(t, s.force().Obstacles, deadRecordsObstacle)
+	})
+}

@@ -39,6 +39,9 @@ const (
 	// SubjectACLs in a DescribeAcls request asks for the ACLs on subjects too. The response lists them like
 	// the others, with acl.Subject as their resource type.
 	SubjectACLs Tag = 10_009
+	// DeadRecords marks a topic in a DescribeShareGroupOffsets response in which the queue keeps a dead
+	// record below a start offset.
+	DeadRecords Tag = 10_010
 )
 
 // Mark adds t without a value.

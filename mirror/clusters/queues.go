@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/usertext"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -226,4 +227,21 @@ func ObserveQueues(pairs []*QueuePair, t *multiraftv1.MirroredTopic) (queues []s
 		}
 	}
 	return queues
+}
+
+// RisksOfDeadRecords returns an obstacle if a queue of the source keeps dead records of a topic that its copy
+// would count as finished. Starting the copy at the first of them would repeat every job since then.
+func RisksOfDeadRecords(q source.Queue, topic string) safety.Risks {
+	if !slices.Contains(q.WithDeadRecords, topic) {
+		return nil
+	}
+
+	name := usertext.Word(q.Name)
+	return safety.Risks{{
+		Severity: safety.Blocker,
+		What:     fmt.Sprintf("queue %s would lose its dead records in topic %s", name, topic),
+		Why:      "the source keeps them below the queue's start offset, and only that offset is copied",
+		Try: "at the source, stop the workers and run mrctl queue retry, or give the queue a dead-letter topic and " +
+			"mirror that too. To discard the records, run mrctl queue reset there with each partition's start offset",
+	}}
 }

@@ -34,8 +34,12 @@ func (c *copier) copyQueues(ctx context.Context, atSource []source.Queue, reache
 		previous[q.Name] = q.failure
 	}
 
-	c.last.failedQueues = nil
+	c.last.failedQueues, c.last.deadRecords = nil, map[string]safety.Risks{}
 	for _, p := range pairs {
+		for _, topic := range p.WithDeadRecords {
+			risks := clusters.RisksOfDeadRecords(p.Queue, topic)
+			c.last.deadRecords[topic] = append(c.last.deadRecords[topic], risks...)
+		}
 		if p.Failure != nil {
 			c.last.failedQueues = append(c.last.failedQueues, queueResult{p, previous[p.Name].after(p.Failure)})
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/copyplan"
+	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -96,6 +97,7 @@ type roundResult struct {
 	excluded               []string
 	unsupportedSettings    map[string][]string // by topic name
 	failedQueues           []queueResult
+	deadRecords            map[string]safety.Risks // by topic name
 	groups                 []*multiraftv1.MirrorGroupReport
 	groupPairs             clusters.GroupPairs // nil if the consumer groups could not be read
 	offsetsReadAt          time.Time           // when the offsets that were last copied were read at the source

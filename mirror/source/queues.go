@@ -28,6 +28,8 @@ type Queue struct {
 	ConsumersOnly map[string]bool
 	// DeadLettersApproved holds the topics for which the dead-letter topic was chosen.
 	DeadLettersApproved map[string]bool
+	// WithDeadRecords holds the topics in which a multiraftd source keeps a dead record below a start offset.
+	WithDeadRecords []string
 	// Settings omits the values that are the default in both clusters.
 	Settings map[string]string
 	// PartialErr is why Settings is nil, or a topic lacks a partition in Offsets.
@@ -102,6 +104,10 @@ func (s *Cluster) readStartOffsets(ctx context.Context, g kadm.ListedGroup, q *Q
 		q.Topics[t.Topic] = true
 		q.ConsumersOnly[t.Topic] = kafkatag.ConsumersOnly.IsIn(&t.UnknownTags)
 		q.DeadLettersApproved[t.Topic] = kafkatag.DeadLettersApproved.IsIn(&t.UnknownTags)
+		if kafkatag.DeadRecords.IsIn(&t.UnknownTags) {
+			q.WithDeadRecords = append(q.WithDeadRecords, t.Topic)
+		}
+
 		for _, p := range t.Partitions {
 			at := TopicPartition{t.Topic, p.Partition}
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {

@@ -2,14 +2,17 @@ package copies
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
+	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/copyplan"
 	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	kafkasource "github.com/multiraftd/multiraftd/mirror/source"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -43,6 +46,7 @@ func (tr *trial) prepareMirror() func(flags) error {
 		}
 
 		if !tr.s.forced {
+			tr.source.retryDeadJobs()
 			tr.want = tr.observeSource()
 			_, err = mirror.Promote(tr.target.ctx, pair, cfg)
 			return err
@@ -59,6 +63,22 @@ func (tr *trial) prepareMirror() func(flags) error {
 
 		_, err = mirror.ForcePromote(tr.target.ctx, tr.commandClient(), cfg)
 		return err
+	}
+}
+
+// retryDeadJobs removes an obstacle of the promotion. The dead jobs must then arrive like the others.
+func (src *source) retryDeadJobs() {
+	queue, err := src.Queues().Describe(src.ctx, queueName)
+	if errors.Is(err, client.UnknownQueue) {
+		return
+	}
+	src.must(err)
+
+	for _, p := range queue.GetPartitions() {
+		_, err := src.Queues().RetryDead(src.ctx, &multiraftv1.RetryDeadRecordsRequest{
+			Group: queueName, TopicId: p.GetTopicId(), Partition: p.GetPartition(),
+		})
+		src.must(err)
 	}
 }
 

@@ -86,6 +86,9 @@ func (h *Admin) describeGroupOffsets(
 			err := denied
 			if state, ok := states[namedPartition{t.Topic, number}]; ok && err == nil {
 				err = fillOffsets(&p, state)
+				if state.GetDead() > 0 && state.GetFirstDeadOffset() < state.GetStartOffset() {
+					kafkatag.DeadRecords.Mark(&got.UnknownTags)
+				}
 			}
 
 			p.ErrorCode, p.ErrorMessage = errs.encode(err)
