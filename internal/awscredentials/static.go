@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -104,6 +105,10 @@ func (s Static) load() (Keys, error) {
 	return k, nil
 }
 
+// valueBeforeComment matches a quoted value, or else the text up to a comment. A comment must follow white
+// space, because stores such as MinIO allow # and ; in a secret key.
+var valueBeforeComment = regexp.MustCompile(`^(?:"[^"]*"|'[^']*'|\S*(?:\s+[^\s#;]\S*)*)`)
+
 // parseCredentialsFile returns the access keys under [profile] in a file such as
 // ~/.aws/credentials. It ignores all other settings, such as credential_process.
 func parseCredentialsFile(content, profile string) (keys Keys) {
@@ -121,12 +126,7 @@ func parseCredentialsFile(content, profile string) (keys Keys) {
 			continue
 		}
 
-		// No key contains a character that starts a comment.
-		if comment := strings.IndexAny(value, "#;"); comment >= 0 {
-			value = value[:comment]
-		}
-
-		value = usertext.TrimToken(value)
+		value = usertext.TrimToken(valueBeforeComment.FindString(strings.TrimSpace(value)))
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "aws_access_key_id":
 			keys.AccessKeyID = value

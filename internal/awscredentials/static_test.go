@@ -11,7 +11,8 @@ func TestStaticLoadsKeysOrFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	text := "# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\n" +
 		"AWS_ACCESS_KEY_ID=other\naws_secret_access_key = \"s\" # old\naws_session_token = t ; new\n" +
-		"credential_process = /bin/false x\n"
+		"credential_process = /bin/false x\n[minio]\naws_access_key_id = 'a #b' # c\n" +
+		"aws_secret_access_key = pass#word;1 2 ;old\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -25,6 +26,7 @@ func TestStaticLoadsKeysOrFile(t *testing.T) {
 			Keys{"a", "b", "c"}, ""},
 		{Static{File: file}, Keys{"AK", "a+b/c=", ""}, ""},
 		{Static{File: file, Profile: "other"}, Keys{"other", "s", "t"}, ""},
+		{Static{File: file, Profile: "minio"}, Keys{"a #b", "pass#word;1 2", ""}, ""},
 		{Static{File: file, Profile: "third"}, Keys{}, "under [third]"},
 		{Static{File: file + "x"}, Keys{}, "no such file"},
 		{Static{Keys: Keys{AccessKeyID: "a"}}, Keys{}, "is set; set both"},
