@@ -126,6 +126,7 @@ func TestJSONSchemaRunsJavaPatterns(t *testing.T) {
 		{`^\p{Alnum}+$`, "a1", "a_"}, {`^[\p{Upper}_-]+$`, "A_-", "a"}, {`^\P{Digit}$`, "a", "1"},
 		{`^[a-z&&[^b]]+$`, "ac", "ab"}, {`^[^a-z&&[def]]$`, "a", "d"}, {`^\Qa.[\E$`, "a.[", "ab["},
 		{`^\p{javaLowerCase}$`, "é", "É"}, {`^\p{IsLatin}+$`, "é", "я"}, {`^a\hb$`, "a b", "ahb"},
+		{`^[.\p{Alnum}-_]+$`, "a-b_c.", "a@b"}, {`^[_\p{Alnum}-.]+$`, "a-b_c.", "a@b"}, {`^a\Rb$`, "a\r\nb", "aRb"},
 		{`^\p{IsAlphabetic}$`, "я", "1"}, {`\Aa\z`, "a", "Aaz"}, {`^a++b$`, "aab", "b"}, {`(?i)^a$`, "A", "b"},
 		{`^[a&&b]$`, "&", "c"}, {`^\\Q$`, `\Q`, "Q"}, {`^\p{Punct}$`, "^", "a"},
 	} {

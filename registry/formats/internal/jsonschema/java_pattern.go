@@ -24,7 +24,7 @@ var javaClasses = map[string]string{
 
 var (
 	// javaSyntax matches the constructs that only Java's authors write.
-	javaSyntax = regexp.MustCompile(`&&\[|\\[Qh]|\\[pP]\{(Is|java|` +
+	javaSyntax = regexp.MustCompile(`&&\[|\\[QhR]|\\[pP]\{(Is|java|` +
 		`(Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space)\})`)
 	patternToken = regexp.MustCompile(`(?s)\\Q.*?(\\E|$)|\\[pP]\{\w+\}|\\.|\[\^?|&&|.`)
 )
@@ -64,6 +64,8 @@ func (t *javaTranslator) next(depth int) (text string, isClass bool) {
 		return negateIf(token == "[^", t.class(depth+1)), true
 	case token == `\h`:
 		return "[" + horizontalSpace + "]", true
+	case token == `\R`:
+		return `(?:\r\n|[\n-\r\x85\u2028\u2029])`, false
 	case strings.HasPrefix(token, `\Q`):
 		return quotePattern(strings.TrimSuffix(token[2:], `\E`)), false
 	case token[0] != '\\' || !strings.HasSuffix(token, "}") || len(token) == 2:
@@ -87,6 +89,8 @@ func (t *javaTranslator) class(depth int) string {
 		token := t.tokens[0]
 		if token != "&&" && (token != "]" || isFirst) {
 			switch text, isClass := t.next(depth); {
+			case isClass && characters != "": // The characters on both sides must not form a range.
+				choices, characters = append(choices, "["+characters+"]", text), ""
 			case isClass:
 				choices = append(choices, text)
 			case text == "]" || text == "^":
