@@ -19,8 +19,8 @@ const (
 	submissionOverheadBytes = 400
 )
 
-// submissionID is the hash of a form's ID, URL and input. A form that was edited after Back
-// therefore counts as a new submission.
+// submissionID is the hash of a form's ID, URL and input. A form that was edited after a
+// submission therefore counts as a new one.
 type submissionID [sha256.Size]byte
 
 // submissionIDOf returns a random ID for a request without a form ID, such as one from a script.

@@ -74,6 +74,15 @@ func TestEveryForm(t *testing.T) {
 	}
 }
 
+// Behind a load balancer, the second request of a double click could reach another node.
+func TestDoubleClickSendsOneRequest(t *testing.T) {
+	r := newFixture(t, false)
+	r.openPage(r.url(1, "/create-topic"))
+	r.eval(nil, `window.isSent = () => document.querySelector("main form[method=post]")
+		.dispatchEvent(new SubmitEvent("submit", {bubbles: true, cancelable: true}))`)
+	r.wantTrue(`isSent() && !isSent()`)
+}
+
 func (r *fixture) checkFormsAreKnown(cases []formCase) {
 	var found []string
 	r.openPage(r.url(1, "/"))
@@ -128,8 +137,8 @@ func (r *fixture) checkForm(c formCase, display browser.Display) {
 	r.submitForm(c)
 	r.checkResult(c)
 
-	// Back shows the submitted form, a fresh one, or none. It never restores input into a fresh form,
-	// whose rows may differ.
+	// Back shows a fresh form or none. With its old ID, the form would report the old result without acting.
+	// With its old input, it could act on rows that have changed.
 	r.eval(nil, "window.isResultPage = true; history.back()")
 	r.waitUntil(`!window.isResultPage && document.readyState == "complete"`)
 	var state string
@@ -138,11 +147,11 @@ func (r *fixture) checkForm(c formCase, display browser.Display) {
 	r.Log(c.form, "after Back:", state)
 
 	switch {
+	case (state == "same" || state == "restored") && c.actedOnce != nil:
+		r.Errorf("%s: Back shows the form with the submitted input (%s), want a fresh form", c.form, state)
 	case state == "same":
 		r.submitForm(c)
 		r.checkResult(c)
-	case state == "restored" && c.actedOnce != nil:
-		r.Errorf("%s: Back has restored the input into a new form", c.form)
 	}
 }
 

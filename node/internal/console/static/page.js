@@ -111,8 +111,7 @@ function isRejected(loaded) {
 
 async function live() {
   const loaded = document.hidden ? null : await load(location.href, 2 * every);
-  if (isRejected(loaded)) return;
-  const content = loaded?.page.querySelector("main");
+  const content = isRejected(loaded) ? null : loaded?.page.querySelector("main");
   if (content) update(main, content);
   setTimeout(live, every);
 }
@@ -202,6 +201,25 @@ if (selectAll) {
     selectAll.checked = boxes.every((box) => box.checked);
   });
 }
+
+const submittedAt = new Map(), resubmitAfter = 10000;
+
+// A node recognizes a repeated submission, but a load balancer can send it to another node.
+document.addEventListener("submit", (e) => {
+  if (!e.target.form_id) return;
+  if (Date.now() - submittedAt.get(e.target) < resubmitAfter) e.preventDefault();
+  else submittedAt.set(e.target, Date.now());
+});
+
+// Back can restore a page with its submitted form. That form starts over, because the node would answer
+// its old ID with the old result, even if the change has been undone since.
+addEventListener("pageshow", () => {
+  for (const form of submittedAt.keys()) {
+    form.reset();
+    form.form_id.value = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  }
+  submittedAt.clear();
+});
 
 if ("live" in document.body.dataset) setTimeout(live, document.querySelector(".unknown") ? 500 : every);
 
