@@ -7,7 +7,7 @@ import (
 )
 
 // ClusterDefaults returns the cluster-wide defaults that are set, under the names of Kafka's broker
-// settings. docs/defaults.md lists them.
+// settings. docs/topics.md#cluster-wide-defaults lists them.
 func (c *Client) ClusterDefaults(ctx context.Context) (map[string]string, error) {
 	resp, err := callRPC(ctx, &c.rpcClient, "read the cluster-wide defaults",
 		multiraftv1.AdminServiceClient.DescribeClusterDefaults, &multiraftv1.DescribeClusterDefaultsRequest{})

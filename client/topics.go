@@ -182,7 +182,7 @@ func (c *Client) AlterTopicWith(
 //
 // Turning compaction on requires a cleanup.policy that includes compact. If a topic got that policy
 // before the cluster supported compaction, it keeps all its records until compaction is turned on.
-// See docs/compaction.md.
+// See docs/topics.md#compaction.
 func (c *Client) SetCompaction(ctx context.Context, name string, on bool) error {
 	_, err := c.AlterTopicWith(ctx, name, TopicChange{Compacting: &on})
 	return err

@@ -48,11 +48,8 @@ test-repeat: ## repeat make test beside busy loops, and list each test that fail
 
 # With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.
-# The race detector of Go 1.26 can crash if two threads run timers of one synctest bubble at the same
-# time (go.dev/issue/78156). That is why each package gets one CPU.
-# test-long runs the same tests on the real clock, with all CPUs.
 test-race: cc ## run the unit and cluster tests of the concurrent packages with the race detector; needs a C compiler
-	$(RACE) -parallel 2 -cpu 1 $(ARGS) \
+	$(RACE) -parallel 2 $(ARGS) \
 		./node/... ./router/... ./actors/... ./internal/... ./mirror/... ./registry/... ./transport/... ./client/... ./raftcore/store/...
 
 # Pebble cannot run on the fake clock, so the snapshot and compaction tests use it only on the real one.

@@ -45,7 +45,7 @@ var remoteStorageSettings = []settingDefinition{
 	{name: "s3-role", defaultValue: "false", isBool: true,
 		flagUsage: "use an IAM role for the bucket instead of an access key",
 		docsDescription: "The node uses the IAM role of a web identity (`AWS_WEB_IDENTITY_TOKEN_FILE`), of its " +
-			"container, or of its EC2 instance. See [IAM roles](backup.md#iam-roles)."},
+			"container, or of its EC2 instance. See [IAM roles](tiered-storage.md#object-stores)."},
 	{name: "s3-addressing", defaultValue: "auto",
 		flagUsage:       "`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST) or auto",
 		docsDescription: "`auto` selects `virtual` for Amazon S3, and `path` for most other object stores."},
@@ -72,7 +72,7 @@ var remoteStorageSettings = []settingDefinition{
 			"uses the environment variable `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`."},
 	{name: "azure-workload-identity", defaultValue: "false", isBool: true,
 		flagUsage:       "use a Microsoft Entra workload identity instead of a key or SAS token",
-		docsDescription: "See [Azure Blob Storage](backup.md#azure-blob-storage)."},
+		docsDescription: "See [Azure Blob Storage](tiered-storage.md#object-stores)."},
 	{name: "azure-access-tier",
 		flagUsage:       "access `tier` of blobs of 128 KiB or more: Hot, Cool or Cold",
 		docsDescription: "The default is the storage account's tier."},

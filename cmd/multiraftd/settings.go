@@ -49,8 +49,9 @@ var allSettings = append([]settingDefinition{
 	{name: "http-addr",
 		flagUsage: "listen address (host:port) for the web console, HTTP API, health probes and metrics",
 		docsDescription: "If `http-addr` is empty, HTTP is disabled. The address serves the [web " +
-			"console](console.md) at `/`, the [HTTP API](http.md), `/livez`, `/readyz`, `/metrics` and `/debug`. If " +
-			"`client-tls-cert` is set, remote clients [need TLS](tls.md#http) except for probes.\n\n" +
+			"console](mrctl.md#web-console) at `/`, the [HTTP API](http.md), `/livez`, `/readyz`, `/metrics` " +
+			"and `/debug`. If `client-tls-cert` is set, remote clients [need TLS](tls.md#http) except for " +
+			"probes.\n\n" +
 			"When [authorization](acls.md) is enabled, ACLs apply to every path except `/livez`, `/readyz` and " +
 			"`/readyz/caught-up`. If you set `metrics-open`, `/metrics` needs no ACL either.\n\n" +
 			"When authorization is disabled, any host that can reach the address can read metrics, Go pprof profiles " +
@@ -69,7 +70,7 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol",
 		docsDescription: "A node can have up to 16 [Kafka listeners](kafka.md#listeners). By default, they use the " +
 			"same TLS settings as `client-addr`. To give a listener [its own security " +
-			"settings](listeners.md), give it a name, as in `internal=:9092,external=:9094`. A name has up " +
+			"settings](tls.md#kafka-listeners), give it a name, as in `internal=:9092,external=:9094`. A name has up " +
 			"to 32 letters, digits, hyphens and underscores, and its letter case does not matter."},
 	{name: "advertise-kafka", isList: true,
 		flagUsage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
@@ -116,7 +117,7 @@ var allSettings = append([]settingDefinition{
 			"named here offers all mechanisms and does not require a SASL login."},
 	{name: "kafka-auto-create", defaultValue: "true", isBool: true,
 		flagUsage: "create a topic automatically when a Kafka client requests a topic that does not exist",
-		docsDescription: "Unless you change the [cluster-wide defaults](defaults.md), " +
+		docsDescription: "Unless you change the [cluster-wide defaults](topics.md#cluster-wide-defaults), " +
 			"an automatically created topic has 4 partitions, a replication factor of 3 (or the " +
 			"number of nodes, if that is lower), and 7 days of retention. A client can opt out of " +
 			"automatic creation in its metadata request."},
@@ -152,7 +153,7 @@ var allSettings = append([]settingDefinition{
 			"addresses of all nodes. Client addresses do not work for this purpose."},
 	{name: "rebalance-after", defaultValue: "5m0s",
 		flagUsage: "how long the running nodes must be unchanged before replicas are moved automatically",
-		docsDescription: "The cluster starts to [rebalance replicas](zones.md#rebalancing) only after the set of " +
+		docsDescription: "The cluster starts to [rebalance replicas](scaling.md#rebalancing) only after the set of " +
 			"running nodes has stayed the same for this time. The wait starts again when a node joins, restarts, " +
 			"goes down or comes back. Without the wait, a rolling restart or an unstable zone would make the cluster " +
 			"move replicas back and forth."},
@@ -164,14 +165,14 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "how long records stay in the journal before they are sorted into sealed files",
 		docsDescription: "A node first writes the records of all partitions to one journal, which is divided into " +
 			"segments. Later it seals each segment: it copies the records into [sealed " +
-			"files](storage.md#sealed-files), where they are sorted by partition so that old records are faster to " +
+			"files](concepts.md#sealed-files), where they are sorted by partition so that old records are faster to " +
 			"read.\n\n" +
 			"`seal-after` is the time from when the node stops writing to a segment until it seals that segment. " +
 			"With `auto`, a segment is sealed after 10 minutes, or earlier if the journal has 16 newer segments " +
 			"or the disk is idle."},
 	{name: "erase-deadline", defaultValue: "168h0m0s",
 		flagUsage: "how long deleted data may stay in the node's files",
-		docsDescription: "The node [rewrites the files](compaction.md#erasing-data) that still hold deleted data " +
+		docsDescription: "The node [rewrites the files](erasure.md#files-on-the-nodes) that still hold deleted data " +
 			"before this time has passed. With a shorter time, it writes more to the disk. The minimum is 10s."},
 	{name: "replace-after", defaultValue: "5m0s",
 		flagUsage: "how long a node can be down before its replicas move to other nodes; 0 means never",
@@ -206,13 +207,13 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "rate limit, in bytes per second, for the records that log compaction rewrites",
 		docsDescription: "The limit covers all partitions that the node leads. Compacted records are replicated, " +
 			"so followers receive and write them too. Raise the rate if compaction falls behind, and " +
-			"lower it if compaction slows down clients. See [Log compaction](compaction.md)."},
+			"lower it if compaction slows down clients. See [Log compaction](topics.md#compaction)."},
 	{name: "producer-expiry", defaultValue: "7d",
 		flagUsage: "how long a partition keeps the deduplication state of an idle producer",
 		docsDescription: "Keep `producer-expiry` above the producers' `delivery.timeout.ms`. If a producer retries a " +
 			"batch after its state has expired, the partition cannot recognize the duplicate, and can store the " +
 			"batch twice.\n\n" +
-			"Use the same value on all nodes. If you set the [cluster-wide default](defaults.md) " +
+			"Use the same value on all nodes. If you set the [cluster-wide default](topics.md#cluster-wide-defaults) " +
 			"`producer.id.expiration.ms`, it overrides this setting.\n\n" +
 			"A partition that tracks [too many producers](limits.md#deleted-topics-and-idle-producers) (about 1 " +
 			"million) expires the longest-idle producers early, but normally not within 15 minutes of their last " +
@@ -239,7 +240,7 @@ var allSettings = append([]settingDefinition{
 			"The node limits the Go heap to 70% of the memory limit. To choose the heap limit yourself, set the " +
 			"`GOMEMLIMIT` environment variable.\n\n" +
 			"If `auto` finds no memory limit and `GOMEMLIMIT` is not set, the node sizes its buffers as it would for " +
-			"4 GiB and does not limit the Go heap. See [Deployment](deploy.md)."},
+			"4 GiB and does not limit the Go heap. See [Sizing](sizing.md#memory)."},
 	{name: "on-storage-failure", defaultValue: "exit",
 		flagUsage: "what the process does after a storage failure: " +
 			"exit, or stay (keep running without serving clients)",
@@ -270,7 +271,7 @@ var allSettings = append([]settingDefinition{
 			"protocol yourself, set `OTEL_EXPORTER_OTLP_PROTOCOL`. If `otlp-endpoint` is empty, the " +
 			"standard `OTEL_*` environment variables apply. If no OTLP endpoint is configured, " +
 			"sampled spans stay in the node's memory, where `mrctl trace` can read them. See " +
-			"[Traces](traces.md)."},
+			"[Traces](monitoring.md#traces)."},
 	{name: "trace-ratio",
 		flagUsage: "fraction (0 to 1) of appends to trace when the client sends no trace context",
 		docsDescription: "If `trace-ratio` is empty, the `OTEL_TRACES_SAMPLER` environment variable controls " +
@@ -336,12 +337,12 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "`file` that records denied requests and cluster changes; empty disables the audit log",
 		docsDescription: "The node writes each audit event as one line of JSON. " +
 			"The audit log contains no passwords or record data. To rotate the audit log, rename the " +
-			"file at any time. The node then creates a new file. See [Audit log](audit-log.md)."},
+			"file at any time. The node then creates a new file. See [Audit log](security.md#audit-log)."},
 	{name: "http-open", defaultValue: "false", isBool: true,
 		flagUsage: "let remote hosts read records and make changes over HTTP while authorization is disabled",
 		docsDescription: "By default, while authorization is disabled, only clients on the node's own host can " +
 			"read records or make changes over HTTP. The setting has no effect when authorization is " +
-			"enabled, because ACLs then control HTTP access. See [Web console](console.md)."},
+			"enabled, because ACLs then control HTTP access. See [Web console](mrctl.md#web-console)."},
 	{name: "http-hosts", isList: true,
 		flagUsage: "further DNS names by which clients reach --http-addr: NAME,*.DOMAIN,...",
 		docsDescription: "Unless ACLs are enforced, the node rejects HTTP requests for [unknown host " +
@@ -388,7 +389,7 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "OAuth token claim that lists the user's groups, or none if tokens have no groups",
 		docsDescription: "If the claim lists `payments`, the ACLs for `Group:payments` apply. A dotted path such as " +
 			"`realm_access.roles` selects a nested claim. Without this setting, the groups of every token " +
-			"are unknown, so the deny ACLs of all groups apply to it. See [Single sign-on](single-sign-on.md)."},
+			"are unknown, so the deny ACLs of all groups apply to it. See [Single sign-on](authentication.md#oauth)."},
 	{name: "oauth-extra-issuers", isPath: true,
 		flagUsage: "YAML `file` with further token issuers, whose users and groups begin with the issuer's name",
 		docsDescription: "The node reads the file when it starts. See " +

@@ -7,7 +7,7 @@
 # Grafana is at http://127.0.0.1:3000, Prometheus on port 9090 and Jaeger on port 16686. `docker
 # compose down --volumes` stops the cluster and deletes its data.
 # All three nodes share one disk. In production, run each node on its own machine and allow only
-# nodes to reach the peer addresses. See docs/docker.md.
+# nodes to reach the peer addresses. See docs/deploy.md#container-image.
 name: multiraftd
 
 x-node: &node

@@ -70,7 +70,7 @@ external:
     existingSecret: ""
     # Secret with the ca.crt that signs external clients' certificates. The default is the nodes' CA.
     clientCASecret: ""
-    # Whether external clients need a certificate: none, requested or required. See docs/listeners.md
+    # Whether external clients need a certificate: none, requested or required. See docs/tls.md#kafka-listeners
     # for the default.
     clientAuth: ""
   # Require a login with one of these mechanisms: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER.

@@ -77,8 +77,9 @@ func TestEveryForm(t *testing.T) {
 // Behind a load balancer, the second request of a double click could reach another node.
 func TestDoubleClickSendsOneRequest(t *testing.T) {
 	r := newFixture(t, false)
-	r.openPage(r.url(1, "/create-topic"))
-	r.eval(nil, `window.isSent = () => document.querySelector("main form[method=post]")
+	r.createTopic("orders", 1, 3)
+	r.openPage(r.url(1, "/topic?name=orders"))
+	r.eval(nil, `window.isSent = () => document.querySelector("#append form")
 		.dispatchEvent(new SubmitEvent("submit", {bubbles: true, cancelable: true}))`)
 	r.wantTrue(`isSent() && !isSent()`)
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The roles of a client. docs/internals/client-survival.md describes them.
+// The roles of a client. test/kafka/survival/README.md describes them.
 const (
 	roleIdempotent = "idempotent"
 	roleBusy       = "transactions"
