@@ -601,7 +601,7 @@ type TraceSpan struct {
 	SpanId []byte `protobuf:"bytes,1,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
 	// ID of the parent span. Empty for the root span.
 	ParentSpanId []byte `protobuf:"bytes,2,opt,name=parent_span_id,json=parentSpanId,proto3" json:"parent_span_id,omitempty"`
-	// Span name, listed in docs/monitoring.md#traces.
+	// Span name, listed in docs/monitoring.md#span-names.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// Start time in Unix nanoseconds, by the node's clock.
 	StartUnixNano int64 `protobuf:"varint,4,opt,name=start_unix_nano,json=startUnixNano,proto3" json:"start_unix_nano,omitempty"`
@@ -706,7 +706,7 @@ func (x *TraceSpan) GetFailure() string {
 // TraceAttribute is a key-value pair attached to a span.
 type TraceAttribute struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Attribute name, listed in docs/monitoring.md#traces.
+	// Attribute name, listed in docs/monitoring.md#span-names.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Attribute value. Exactly one field is set.
 	//
@@ -1258,7 +1258,8 @@ func (x *ReplicaAssignment) GetNodes() []uint64 {
 	return nil
 }
 
-// TopicSetting is one Kafka topic setting. Nodes accept only the settings listed in docs/kafka.md.
+// TopicSetting is one Kafka topic setting. Nodes accept only the settings listed in
+// docs/kafka-reference.md.
 type TopicSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Kafka's name for the setting, such as cleanup.policy.

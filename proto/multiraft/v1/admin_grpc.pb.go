@@ -83,8 +83,8 @@ type AdminServiceClient interface {
 	//
 	// A retention change returns once no partition deletes records under the old settings. Records
 	// beyond the new limits are deleted soon afterward. If some partitions have no leader, the call
-	// fails with UNAVAILABLE and lists them. The change is still stored, and applies to those
-	// partitions once they have a leader.
+	// fails with ABORTED (OUTCOME_UNKNOWN) and lists them. The change is still stored, and applies to
+	// those partitions once they have a leader.
 	//
 	// A replication factor change returns once the change is committed. The cluster then adds or
 	// removes replicas in the background, and Describe shows the progress. The call fails with
@@ -125,7 +125,7 @@ type AdminServiceClient interface {
 	KeepDeletedTopics(ctx context.Context, in *KeepDeletedTopicsRequest, opts ...grpc.CallOption) (*KeepDeletedTopicsResponse, error)
 	// DescribeClusterDefaults returns the cluster-wide defaults that are set.
 	DescribeClusterDefaults(ctx context.Context, in *DescribeClusterDefaultsRequest, opts ...grpc.CallOption) (*DescribeClusterDefaultsResponse, error)
-	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never changes the
+	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never lowers the
 	// retention of an existing topic, and is safe to retry.
 	//
 	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with
@@ -683,8 +683,8 @@ type AdminServiceServer interface {
 	//
 	// A retention change returns once no partition deletes records under the old settings. Records
 	// beyond the new limits are deleted soon afterward. If some partitions have no leader, the call
-	// fails with UNAVAILABLE and lists them. The change is still stored, and applies to those
-	// partitions once they have a leader.
+	// fails with ABORTED (OUTCOME_UNKNOWN) and lists them. The change is still stored, and applies to
+	// those partitions once they have a leader.
 	//
 	// A replication factor change returns once the change is committed. The cluster then adds or
 	// removes replicas in the background, and Describe shows the progress. The call fails with
@@ -725,7 +725,7 @@ type AdminServiceServer interface {
 	KeepDeletedTopics(context.Context, *KeepDeletedTopicsRequest) (*KeepDeletedTopicsResponse, error)
 	// DescribeClusterDefaults returns the cluster-wide defaults that are set.
 	DescribeClusterDefaults(context.Context, *DescribeClusterDefaultsRequest) (*DescribeClusterDefaultsResponse, error)
-	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never changes the
+	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never lowers the
 	// retention of an existing topic, and is safe to retry.
 	//
 	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with

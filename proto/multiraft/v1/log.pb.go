@@ -365,7 +365,8 @@ type AppendItem struct {
 	//	*AppendItem_SkipTo
 	Content isAppendItem_Content `protobuf_oneof:"content"`
 	// W3C traceparent of the client's trace. It overrides a traceparent in the record headers. If
-	// empty, the node decides whether to trace the append.
+	// empty, the node decides whether to trace the append. Nodes ignore traceparent record headers
+	// inside a compressed batch.
 	Traceparent string `protobuf:"bytes,6,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// On a retry, the number of milliseconds since the client first sent this batch. Absent if
 	// unknown. The field prevents a duplicate of a producer's first batch. A partition expires the
@@ -375,7 +376,8 @@ type AppendItem struct {
 	// If true, the records keep their timestamps and their timestamp type, regardless of the topic's
 	// message.timestamp.* settings. A restore from a backup sets this field. The caller needs the
 	// alter-configs permission on the topic if the topic has one of those settings, or if the batch
-	// has the timestamp type LogAppendTime.
+	// has the timestamp type LogAppendTime. Only such an item may have that timestamp type. With the
+	// alter-configs permission, the batch may also exceed the topic's max.message.bytes.
 	KeepTimestamps bool `protobuf:"varint,8,opt,name=keep_timestamps,json=keepTimestamps,proto3" json:"keep_timestamps,omitempty"`
 	// If true, the node stores the batch at the base offset in the batch's header instead of
 	// assigning the next offset. The batch may skip offsets. The base offset must not be below the
@@ -389,12 +391,17 @@ type AppendItem struct {
 	// producer ID and epoch.
 	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	// If present, the node stores the item only if the partition's high watermark equals this value.
-	// Otherwise the item fails with OFFSET_IN_USE.
+	// Otherwise the item fails with OFFSET_IN_USE. A topic that follows a source accepts only items
+	// that set both this field and keep_offsets. After its promotion, it rejects them.
 	ExpectedOffset *int64 `protobuf:"varint,11,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Time at which the source of a restore or a mirror stored the batch, in Unix milliseconds, or 0.
 	// The partition uses it as the append time, but no earlier than the append time of the previous
 	// batch and no later than the current time. The item must also set keep_offsets. Requires cluster
 	// version 12.
+	//
+	// If the previous item had no append time, the lower bound is the time of the partition's latest
+	// Raft entry, so set the field on items with skip_to too. An idempotent producer may have more
+	// than five batches with this field in flight.
 	AppendTimeMs  int64 `protobuf:"varint,13,opt,name=append_time_ms,json=appendTimeMs,proto3" json:"append_time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1087,6 +1094,10 @@ type ReadRequest struct {
 	// When resuming a read, the ReadResponse.recovery value of the interrupted stream. If a later
 	// disaster recovery truncated the log below offset, the read starts at the truncation point, and
 	// next_offset in the first response is lower than offset.
+	//
+	// If the read then fails with OUT_OF_RANGE, the error's metadata has the current recovery and
+	// next_offset. Send that recovery when you continue at start_offset, or the read returns to the
+	// truncation point.
 	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1310,7 +1321,8 @@ type ReadResponse struct {
 	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// Set only if the request set takes_gaps. The response then holds every record in
 	// [from_offset, next_offset), and the client continues at next_offset even if there are no
-	// batches. Absent in responses that only report the bounds.
+	// batches. If it is above the next_offset of the previous response, the client has missed the
+	// offsets in between. Absent in responses that only report the bounds.
 	FromOffset *int64 `protobuf:"varint,6,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Absent if the partition was never compacted.
 	Compaction *CompactionProgress `protobuf:"bytes,7,opt,name=compaction,proto3" json:"compaction,omitempty"`

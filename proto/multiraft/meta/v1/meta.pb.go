@@ -3777,7 +3777,8 @@ type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ACL ID.
 	RuleId uint64 `protobuf:"varint,1,opt,name=rule_id,json=ruleId,proto3" json:"rule_id,omitempty"`
-	// Principal as User:NAME, or User:* for all principals.
+	// Principal as User:NAME, or User:* for any user. An allow ACL for User:* admits only clients that
+	// have logged in.
 	Principal string `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
 	// Client IP address, * for any address, or a CIDR range if host_is_range is set.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
