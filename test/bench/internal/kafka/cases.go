@@ -170,6 +170,12 @@ var allCases = []benchmarkCase{
 	}},
 }
 
+// writeCases lists the cases that Kafka also runs with an fsync per batch.
+var writeCases = []string{
+	"produce-100B", "produce-1KiB", "light-produce", "e2e", "keys", "latency", "retention", "tls", "partitions",
+	"cloud-throughput", "cloud-latency",
+}
+
 func caseNames() (names []string) {
 	for _, c := range allCases {
 		names = append(names, c.name)

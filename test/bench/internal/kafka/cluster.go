@@ -13,9 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 )
 
-// multiraftdWarmupDivisor makes multiraftd's warm-up this many times shorter than Kafka's, because
-// multiraftd has no JIT compiler to warm up.
-const multiraftdWarmupDivisor = 20
+// kafkaFsyncSetting is the broker's default for the topic setting flush.messages.
+const kafkaFsyncSetting = "log.flush.interval.messages=1"
 
 var (
 	// kafkaSettings holds the non-default settings that every Kafka cluster gets.
@@ -54,9 +53,10 @@ func (r *runner) sharedClustersOf(ctx context.Context, config harness.Config, to
 		}
 	}
 
-	return r.longLivedClusters, forEachCluster(r.longLivedClusters, func(c *cluster) error {
-		return c.createTopics(ctx, topics...)
+	clusters := slices.DeleteFunc(slices.Clone(r.longLivedClusters), func(c *cluster) bool {
+		return c.Name == kafkaFsync && !slices.Contains(writeCases, r.currentResult.Name)
 	})
+	return clusters, forEachCluster(clusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
 }
 
 // startClusters starts and warms up one cluster for each selected system (multiraftd, Kafka). It
@@ -66,15 +66,18 @@ func (r *runner) startClusters(
 	ctx context.Context, owner *[]*cluster, config harness.Config,
 ) (started []*cluster, err error) {
 	config.BinDir = r.binDir
-	config.KafkaSettings = slices.Concat(kafkaSettings, config.KafkaSettings)
+	settings := slices.Concat(kafkaSettings, config.KafkaSettings)
 	for _, system := range r.systems {
-		config.Binary = r.binary
-		if system == baseline {
+		config.Binary, config.KafkaSettings = r.binary, settings
+		switch system {
+		case baseline:
 			config.Binary = r.baselineBinary
+		case kafkaFsync:
+			config.KafkaSettings = slices.Concat(settings, []string{kafkaFsyncSetting})
 		}
 
 		config.Name = system
-		config.UseApacheKafka = system == kafka
+		config.UseApacheKafka = system == kafka || system == kafkaFsync
 		c := &cluster{hasVolumes: config.Volume != nil}
 		c.Cluster, err = harness.Start(ctx, config)
 		if err != nil {
@@ -96,7 +99,6 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 	}
 
 	if c.Nodes != nil {
-		warmup /= multiraftdWarmupDivisor
 		// Make topic deletion immediate. By default, multiraftd keeps a deleted topic on disk for a
 		// day.
 		if output, err := c.Nodes.MrctlCommand(ctx, "cluster", "keep-deleted", "0").CombinedOutput(); err != nil {
@@ -107,8 +109,9 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 	return c.warmUp(ctx, warmup)
 }
 
-// warmUp produces and consumes records to warm up Kafka's JIT compiler. It sends single-record
-// requests first, because the JVM compiles a method only after many calls, and then full batches.
+// warmUp produces and consumes records, which warms up Kafka's JIT compiler and multiraftd's buffers and
+// journal. It sends single-record requests first, because the JVM compiles a method only after many calls,
+// and then full batches.
 func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 	warm := topic{name: "warm-up", partitions: defaultPartitions}
 	if err := c.createTopics(ctx, warm); err != nil || duration == 0 {

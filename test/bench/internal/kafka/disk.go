@@ -16,8 +16,8 @@ import (
 
 const (
 	// A benchmark case fails if it uses more than caseDiskBytesMax of disk, or leaves less than
-	// freeDiskBytesMin free. Each of the two clusters may also still hold unfreedDiskBytesMax from
-	// earlier cases, so a run uses at most 30 GB.
+	// freeDiskBytesMin free. Each of the three clusters may also still hold unfreedDiskBytesMax from
+	// earlier cases, so a run uses at most 32 GB.
 	caseDiskBytesMax    = 26e9
 	freeDiskBytesMin    = 2e9
 	unfreedDiskBytesMax = 2e9

@@ -54,8 +54,8 @@ func fixedRateRows() (rows []row) {
 	return rows
 }
 
-// prepareFixedRates prepares latency measurements at fixed produce rates. Both systems get the same
-// rates, which are percentages of the slower system's peak throughput, or of the -peak flag if it
+// prepareFixedRates prepares latency measurements at fixed produce rates. All systems get the same
+// rates, which are percentages of the slowest system's peak throughput, or of the -peak flag if it
 // is set.
 func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, err error) {
 	t := topic{name: "latency", partitions: defaultPartitions}
@@ -75,7 +75,7 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 	}
 
 	r.currentResult.Note = fmt.Sprintf(
-		"Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
+		"All systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
 	for _, percent := range percentsOfPeakThroughput {
 		l.targetRecordsPerSecond = peak * float64(percent) / 100
 		steps = append(steps, benchmarkStep{

@@ -15,7 +15,7 @@ type row struct {
 	metric         string // the measurement that the row shows, as a key in caseResult.Samples
 	higherIsBetter bool
 
-	// divisorMetric optionally names a second metric. The row then shows, for Kafka and multiraftd
+	// divisorMetric optionally names a second metric. The row then shows, for each system
 	// separately, the value of metric divided by the value of divisorMetric.
 	divisorMetric string
 	// valuesAreRoundedDown is true if the measured values were rounded down to integers. The ratio
@@ -126,7 +126,7 @@ func addThousandsSeparators(number string) string {
 // markdown returns the benchmark results as a Markdown table followed by notes, or "" if there are
 // no results.
 func (r *results) markdown() string {
-	header := []string{"Case", "multiraftd", "Kafka", "Ratio"}
+	header := []string{"Case", "multiraftd", "Kafka", "Ratio", "Kafka with fsync", "Ratio"}
 	if slices.ContainsFunc(r.Cases, func(c caseResult) bool { return c.Samples[baseline] != nil }) {
 		header = append(header, "Ratio to the baseline")
 	}
@@ -139,11 +139,11 @@ func (r *results) markdown() string {
 			label += " (" + row.unit + ")"
 		}
 
-		cells := []string{"failed", "", "", ""}
+		cells := []string{"failed", "", "", "", "", ""}
 		if row.result.Error == "" {
 			cells = []string{
 				row.formatValue(multiraftd), row.formatValue(kafka), row.ratioTo(kafka).String(),
-				row.ratioTo(baseline).String(),
+				row.formatValue(kafkaFsync), row.ratioTo(kafkaFsync).String(), row.ratioTo(baseline).String(),
 			}
 		}
 		table.Add(label, cells[:len(header)-1]...)
@@ -156,7 +156,7 @@ func (r *results) markdown() string {
 	}
 
 	return table.Markdown(
-		"Medians of the rounds. The ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
+		"Medians of the rounds. A ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
 		header...) + strings.Join(notes, "")
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"math"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -43,11 +44,12 @@ func TestReportRows(t *testing.T) {
 
 	for _, value := range []float64{15000, 30000} {
 		all.Cases[2].record(baseline, "", metrics{recordsPerSecond: value})
+		all.Cases[2].record(kafkaFsync, "", metrics{recordsPerSecond: value / 3})
 	}
 
 	got := all.markdown()
 	for _, want := range []string{
-		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | 2.00 (2.00 to 2.00) |",
+		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | 7,500 | 6.00 (6.00 to 6.00) | 2.00 (2.00 to 2.00) |",
 		"p50 (whole ms) | 1 | 0 | 3.00 |  |",
 		"(µs per record) | 1,500 |  |  |  |",
 		"relative to 50 | 0.60 (0.60 to 0.60) | 0.20 (0.20 to 0.20) | 3.00 (3.00 to 3.00) |",
@@ -78,9 +80,10 @@ func TestReadResultsPrefersLaterFile(t *testing.T) {
 	}
 
 	merged, err := readResults(files)
-	bars := merged.bars()
-	if err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
-		t.Errorf("readResults = bars %+v, %v, want the ratios 4 and 2", bars, err)
+	rows := merged.chartRows()
+	if err != nil || len(rows) != 2 || math.Round(rows[0].bars[kafka].ratio) != 4 ||
+		math.Round(rows[1].bars[kafka].ratio) != 2 {
+		t.Errorf("readResults = rows %+v, %v, want the ratios 4 and 2", rows, err)
 	}
 }
 
@@ -92,7 +95,8 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 		newCaseResult("tail", serverCPUPerRecord, []float64{10, 10}, []float64{39, 41}),
 		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
 	}}
-	b := all.bars()[0]
+	all.Cases[1].record(kafkaFsync, "", metrics{recordsPerSecond: 0.25})
+	b := all.chartRows()[0].bars[kafka]
 	if math.Round(b.ratio) != 4 || b.low >= b.ratio || b.high <= b.ratio {
 		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval", b)
 	}
@@ -108,13 +112,26 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	one := newLogAxis(all.bars()).xPosition(1)
-	drawn := image.Rects[len(image.Rects)-2:]
-	won, lost := drawn[0], drawn[1]
+	one := newLogAxis(all.chartRows()).xPosition(1)
+	drawn := image.Rects[len(image.Rects)-3:]
+	won, lost, wonWithFsync := drawn[0], drawn[1], drawn[2]
+	if wonWithFsync.Color != colorBetterThanKafka || math.Abs(wonWithFsync.X-one-panelWidth) > 0.1 {
+		t.Errorf("bar for Kafka with fsync = %+v, want a %s bar starting at x=%v (ratio 1 of the second panel)",
+			wonWithFsync, colorBetterThanKafka, one+panelWidth)
+	}
 	if won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka ||
 		lost.X > one-10 {
 		t.Errorf("chart bars = %+v, want a %s bar starting at x=%v (ratio 1) and a %s bar to its left",
 			drawn, colorBetterThanKafka, one, colorWorseThanKafka)
+	}
+}
+
+func TestWriteCasesExist(t *testing.T) {
+	t.Parallel()
+	for _, name := range writeCases {
+		if !slices.Contains(caseNames(), name) {
+			t.Errorf("writeCases lists %q, which is not a case", name)
+		}
 	}
 }
 

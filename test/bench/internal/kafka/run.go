@@ -14,7 +14,8 @@ import (
 const (
 	multiraftd = harness.Multiraftd
 	kafka      = harness.Kafka
-	baseline   = "baseline" // another build of multiraftd
+	kafkaFsync = "kafka-fsync" // Kafka with an fsync per batch, which runs only the write cases
+	baseline   = "baseline"    // another build of multiraftd
 
 	scaleMax = 10
 )
@@ -37,7 +38,7 @@ func parseFlags(args []string) (*options, error) {
 	o := new(options)
 	f := harness.NewFlags("kafka", &o.binDir)
 	f.AllowArgs = true
-	f.Systems(&o.systems, multiraftd, kafka)
+	f.Systems(&o.systems, multiraftd, kafka, kafkaFsync)
 	f.List(&o.cases, "cases", caseNames(), "cases to run", caseNames()...)
 	f.Short("-rounds=1", "-scale=0.1", "-warmup=4s",
 		"-cases=produce-1KiB,consume,light-produce,light-consume,e2e,tail,keys,latency")
@@ -50,10 +51,10 @@ func parseFlags(args []string) (*options, error) {
 	f.StringVar(&o.resultsFile, "out", "bin/kafka-comparison-"+time.Now().Format("20060102-150405")+".json",
 		"results file, which is rewritten after every case")
 	f.StringVar(&o.chartFile, "chart", "bin/kafka-comparison.svg",
-		"chart file, which is written if both systems have results")
+		"chart file, which is written if multiraftd and a peer have results")
 	f.Rounds(&o.rounds, 5, "rounds per case")
 	f.Float64Var((*float64)(&o.scale), "scale", 1, "factor for the record counts and durations of all measurements")
-	f.DurationVar(&o.warmup, "warmup", time.Minute, "warm-up of a new Kafka cluster; multiraftd gets a twentieth of it")
+	f.DurationVar(&o.warmup, "warmup", time.Minute, "warm-up of each new cluster")
 	f.Float64Var(&o.peakRate, "peak", 0,
 		"peak rate of the case latency, in records/s (default: the lowest peak of the measured systems)")
 	if err := f.Parse(args); err != nil {

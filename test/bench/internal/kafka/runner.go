@@ -71,7 +71,7 @@ func runCases(ctx context.Context, o *options) (all results, err error) {
 }
 
 func (r *runner) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, max(r.scale, 1).duration(operationTimeout)+2*r.warmup)
+	return context.WithTimeout(ctx, max(r.scale, 1).duration(operationTimeout)+time.Duration(len(r.systems))*r.warmup)
 }
 
 func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
@@ -103,7 +103,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 			r.currentResult.record(run.cluster.Name, run.step.name, m)
 		}
 
-		// Reverse the order in each round, so that a drift in the machine's speed affects both
+		// Reverse the order in each round, so that a drift in the machine's speed affects all
 		// systems alike.
 		slices.Reverse(runs)
 	}

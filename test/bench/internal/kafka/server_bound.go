@@ -48,7 +48,7 @@ func (c *cluster) measureBatches(client *cost.LightClient, run func() (int, erro
 func (r *runner) warmUntilSteady(ctx context.Context, step benchmarkStep) error {
 	for _, run := range pairStepsWithClusters([]benchmarkStep{step}) {
 		lowest, steadyRuns := math.Inf(1), 0
-		for i := 1; steadyRuns < warmRunsMin && run.cluster.Nodes == nil && r.warmup > 0; i++ {
+		for i := 1; steadyRuns < warmRunsMin && r.warmup > 0; i++ {
 			if i > warmupRunsMax {
 				return errors.New("the CPU time per batch keeps falling")
 			}
