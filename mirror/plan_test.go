@@ -297,7 +297,8 @@ func TestProtectionCoversSubjects(t *testing.T) {
 	withSecuredSource(t, startRestrictedCluster, func(s *scene) {
 		s.old.createTopic(source.SchemasTopic, 1)
 		s.old.addACLs(client.Deny("eve", "describe", "subject:orders-value"),
-			client.Deny("*", "write", "subject:acme/*"), client.Allow("app", "read", "subject:acme/*"))
+			client.Deny("*", "write", "subject:acme/*"), client.Allow("app", "read", "subject:acme/*"),
+			client.Deny("eve", "describe", "topic:not-mirrored"))
 
 		s.runAsCopierUser(copier.Config{Omissions: clusters.Omissions{NoSchemas: true}})
 		s.here.AwaitCopyOf(s.old, "orders")
@@ -307,7 +308,7 @@ func TestProtectionCoversSubjects(t *testing.T) {
 
 		s.runAsCopierUser(copier.Config{})
 		s.here.AwaitCopyOf(s.old, source.SchemasTopic)
-		want := []string{"User:* write acme/", "User:eve describe orders-value"}
+		want := []string{"User:* write acme/", "User:eve describe not-mirrored", "User:eve describe orders-value"}
 		if got := slices.Sorted(slices.Values(s.here.denies())); !slices.Equal(got, want) {
 			s.t.Errorf("DENY ACLs = %q, want %q", got, want)
 		}

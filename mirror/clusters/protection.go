@@ -38,7 +38,7 @@ func (c *Pair) planProtection(ctx context.Context, p source.Protection, topics [
 			"the source may deny users access to its topics, but its ACLs cannot be read: %v", p.Refusal)
 	}
 
-	atSource, err := topicACLs(p.ACLs, topics, membersMissingHere(p, access))
+	atSource, err := topicACLs(p, topics, membersMissingHere(p, access))
 	if err != nil {
 		return nil, err
 	}
@@ -149,14 +149,16 @@ func withMemberDenies(
 }
 
 // topicACLs converts the ACLs that cover any of the topics. It omits an ALLOW that it cannot convert.
-func topicACLs(
-	resources []kmsg.DescribeACLsResponseResource, topics []string, missingMembers map[string][]string,
-) (*acl.Rules, error) {
+func topicACLs(p source.Protection, topics []string, missingMembers map[string][]string) (*acl.Rules, error) {
 	topics = slices.Sorted(slices.Values(topics))
+	// In multiraftd, the ACLs of a topic also guard its subjects, and _schemas has those of every topic.
+	hasAllSubjects := p.IsMultiraftd && slices.Contains(topics, source.SchemasTopic)
 
 	rules := map[acl.Rule]bool{} // several spellings can normalize to one ACL
-	for _, resource := range resources {
-		if !coversAny(resource, topics) {
+	for _, resource := range p.ACLs {
+		guardsSubject := hasAllSubjects &&
+			(resource.ResourceType == kmsg.ACLResourceTypeTopic || acl.Kind(resource.ResourceType) == acl.Subject)
+		if !guardsSubject && !coversAny(resource, topics) {
 			continue
 		}
 
@@ -178,8 +180,6 @@ func topicACLs(
 func coversAny(r kmsg.DescribeACLsResponseResource, sortedTopics []string) bool {
 	i, isEqual := slices.BinarySearch(sortedTopics, r.ResourceName)
 	switch {
-	case acl.Kind(r.ResourceType) == acl.Subject:
-		return slices.Contains(sortedTopics, source.SchemasTopic)
 	case r.ResourceType != kmsg.ACLResourceTypeTopic:
 		return false
 	case r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed:

@@ -18,6 +18,8 @@ type Protection struct {
 	IsEnforced bool
 	// AdmitsAnonymous is true only if the source is known to accept clients without credentials.
 	AdmitsAnonymous bool
+	// IsMultiraftd is true if the source's ACLs have the meaning that they have here.
+	IsMultiraftd bool
 	// HasStrictACLs is true for a multiraftd source with raftcore.FeatureStrictACLs.
 	HasStrictACLs bool
 	ACLs          []kmsg.DescribeACLsResponseResource
@@ -31,7 +33,9 @@ type Protection struct {
 // ReadProtection finds out whether the source enforces ACLs, and lists them.
 func (s *Cluster) ReadProtection(ctx context.Context, m *Metadata) (Protection, error) {
 	resp, err := s.describeACLs(ctx)
-	return protectionOf(resp, err, m.isMultiraftd(), isAnonymous(s.Client))
+	p, err := protectionOf(resp, err, m.isMultiraftd(), isAnonymous(s.Client))
+	p.IsMultiraftd = m.isMultiraftd()
+	return p, err
 }
 
 // protectionOf interprets the result of DescribeAcls.
