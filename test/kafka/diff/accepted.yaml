@@ -341,7 +341,7 @@
 
 - reason: >-
     A node reports only the broker settings that tools commonly read. Only the
-    [cluster-wide defaults](defaults.md) can be changed, and not for a single broker.
+    [cluster-wide defaults](topics.md#cluster-wide-defaults) can be changed, and not for a single broker.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER*].Configs[*]", kafka: present, multiraftd: absent}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[*].ReadOnly", kafka: "false", multiraftd: "true"}
@@ -368,21 +368,21 @@
     - {request: OffsetFetch, versions: 8+, field: "Groups[*].Topics[*].Partitions[*].Offset", kafka: "-1", multiraftd: "0", when: *added, intermittent: true}
 
 - reason: >-
-    A replication factor below [`min.replication.factor`](defaults.md#replication-factor) is raised to it.
+    A replication factor below [`min.replication.factor`](topics.md#replication-factor) is raised to it.
     Kafka has no such setting.
   cases:
     - {request: CreateTopics, versions: 5+, field: "Topics[*].ReplicationFactor", kafka: 1 | 2, multiraftd: "3"}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[min.replication.factor]", kafka: absent, multiraftd: present}
 
-- reason: A node also reports the default of [`leaders.preference`](leaders.md#preferred-zones), which Kafka does not have.
+- reason: A node also reports the default of [`leaders.preference`](scaling.md#preferred-zones), which Kafka does not have.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[leaders.preference]", kafka: absent, multiraftd: present}
 
-- reason: A node also reports [`auto.demotion.enable`](network.md#slow-nodes), which Kafka does not have.
+- reason: A node also reports [`auto.demotion.enable`](scaling.md#slow-nodes), which Kafka does not have.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[auto.demotion.enable]", kafka: absent, multiraftd: present}
 
-- reason: A node also reports the default of [`remote.storage.enable`](defaults.md#tiering-new-topics), which Kafka has only for a topic.
+- reason: A node also reports the default of [`remote.storage.enable`](topics.md#cluster-wide-defaults), which Kafka has only for a topic.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[remote.storage.enable]", kafka: absent, multiraftd: present}
 

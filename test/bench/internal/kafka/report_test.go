@@ -49,7 +49,8 @@ func TestReportRows(t *testing.T) {
 
 	got := all.markdown()
 	for _, want := range []string{
-		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | 7,500 | 6.00 (6.00 to 6.00) | 2.00 (2.00 to 2.00) |",
+		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | " +
+			"7,500 | 6.00 (6.00 to 6.00) | 2.00 (2.00 to 2.00) |",
 		"p50 (whole ms) | 1 | 0 | 3.00 |  |",
 		"(µs per record) | 1,500 |  |  |  |",
 		"relative to 50 | 0.60 (0.60 to 0.60) | 0.20 (0.20 to 0.20) | 3.00 (3.00 to 3.00) |",
