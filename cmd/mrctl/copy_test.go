@@ -145,6 +145,25 @@ func TestCopyFailsIfFilterDoesNotApply(t *testing.T) {
 	}
 }
 
+// Only the last record of the second partition makes the filter valid.
+func TestCopyChecksFilterBeforeStoring(t *testing.T) {
+	t.Parallel()
+	c := startCopyCluster(t, 0)
+	c.store("src", 0, client.Record{Value: []byte(`{"id":7}`)})
+
+	args := []string{"copy", "src", "dst", "--same-partition", "--filter", `.value.id != "a"`}
+	r := c.run(nil, args...)
+	if stored := c.stored("dst", 0); r.exitCode != 1 || len(stored) > 0 || !strings.Contains(r.stderr, "fits no") {
+		t.Errorf("mrctl %q = %+v and stored %v, want an error and no records", args, r, stored)
+	}
+
+	c.store("src", 1, client.Record{Value: []byte(`{"id":"a"}`)})
+	r = c.run(nil, args...)
+	if stored := c.stored("dst", 0); r.exitCode != 0 || len(stored) != 1 {
+		t.Errorf("mrctl %q = %+v and stored %v, want 1 record", args, r, stored)
+	}
+}
+
 // The rate makes partition 1 receive copies from partition 0 before it is read.
 func TestCopyIntoSourceEnds(t *testing.T) {
 	t.Parallel()

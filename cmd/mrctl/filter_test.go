@@ -15,6 +15,9 @@ func TestConsumeFiltersRecords(t *testing.T) {
 	f.runAs("", "", "text\n{\"at\": \"00:00:02.000\"}\nmore\n", "produce", "t", "--key", "b", "--header", "h=v",
 		"--input", "bytes")
 
+	added := strings.Replace(paymentSchema, "[", `[{"name":"added","type":["null","int"],"default":null},`, 1)
+	f.want("schema register t-value "+f.writeFile("added.avsc", added), 0, "ID 2")
+
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusInternalServerError)
 	}))
@@ -30,6 +33,11 @@ func TestConsumeFiltersRecords(t *testing.T) {
 		{`.headers.h == "v"`, "--max 2", 0, "2\n3\n", ""},
 		{`.key == "b"`, "--max 1 --follow", 0, "2\n", ""},
 		{`.key == 1`, "", 1, "", "comparison .key == 1 fits no record"},
+		{`.key != 1`, "--max 1", 0, "0\n", ""},
+		{`.key != 1`, "--follow", 1, "", "comparison .key != 1 fits no record"},
+		{`.value.ta != 1`, "", 1, "", `field "ta" fits no record`},
+		{`.value.ta != 1`, "--max 1 --follow", 1, "", `field "ta" fits no record`},
+		{`.value.added == null`, "--max 1", 0, "0\n", ""},
 		{`.at == 1`, "", 2, "", `position 1: a record has no field "at"`},
 		{`.key`, "--group g", 2, "", "--group and --filter"},
 		{`.value.at`, "--registry " + refusing.URL, 1, "", "offset 0: cannot decode"},

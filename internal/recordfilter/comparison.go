@@ -4,58 +4,83 @@ import (
 	"fmt"
 	"math"
 	"strings"
-	"sync/atomic"
 
 	"github.com/itchyny/gojq"
+
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 )
 
 var comparisonOperators = []gojq.Operator{gojq.OpEq, gojq.OpNe, gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe}
+
+const typeMismatch = "its sides have the types %s and %s"
 
 // comparison replaces an operator of jq, which compares times as text, and for which every text is
 // greater than every number.
 type comparison struct {
 	operator gojq.Operator
-	text     string
-	// isReversed is true if the constant is on the left.
-	isReversed bool
-	constants  map[string]moment // the texts in the filter, parsed once
-	history    *history
-	enum       *lastEnum
+	index    int // in binding.operands
+	// operand is the left side, or the right side if only the left one is a constant (isReversed).
+	operand, other *place
+	isReversed     bool
+	literal        *gojq.Term        // the other side, if it is one constant
+	constants      map[string]moment // the texts in the filter, parsed once
+	check          *check
 }
 
-// history records the types that an expression has been compared with, in all records so far.
-type history struct {
-	hasFit   atomic.Bool
-	mismatch atomic.Pointer[error]
+// checkKey identifies the comparisons that share a check. They differ at most in the quotes around their
+// constant, so that `.value.id == 7 or .value.id == "7"` is valid.
+type checkKey struct {
+	input          *place
+	operand, other string
+	isOrdering     bool
 }
 
-// replaceComparison turns "a < b" into a call. The comparisons of one expression share their history,
-// so that `.value.id == 5 or .value.id == "5"` is valid.
-func (s *subset) replaceComparison(q *gojq.Query, text, operand string) {
-	if s.histories[operand] == nil {
-		s.histories[operand] = &history{}
+// replaceComparison checks the sides of "a < b", and turns it into a call. text names it in errors.
+func (s *subset) replaceComparison(q *gojq.Query, input *place, text string) {
+	c := &comparison{operator: q.Op, isReversed: isConstantQuery(q.Left), constants: s.constants}
+	operand, other := q.Left, q.Right
+	if c.isReversed {
+		operand, other = other, operand
 	}
-	if s.paths.enums[s.paths.last] == nil {
-		s.paths.enums[s.paths.last] = &lastEnum{}
+	if isConstantQuery(other) {
+		c.literal = other.Term
 	}
 
-	c := &comparison{
-		operator: q.Op, text: text, isReversed: isConstantQuery(q.Left), constants: s.constants,
-		history: s.histories[operand], enum: s.paths.enums[s.paths.last],
+	// The checks rewrite the sides, so their texts are taken first.
+	key := checkKey{input, operand.String(), strings.Trim(other.String(), `"`), c.isOrdering()}
+	c.operand, c.other = s.checkSides(q, input)
+	if c.isReversed {
+		c.operand, c.other = c.other, c.operand
 	}
-	call := &gojq.Func{Name: fmt.Sprint("_compare", len(s.comparisons)), Args: []*gojq.Query{q.Left, q.Right}}
+
+	if s.sharedChecks[key] == nil {
+		s.sharedChecks[key] = &check{text: fmt.Sprintf("comparison %.*s", errorRunesMax, text), part: c.operand.part}
+		s.checks = append(s.checks, s.sharedChecks[key])
+	}
+	c.check, c.index = s.sharedChecks[key], len(s.comparisons)
+	if c.literal != nil && c.literal.Type == gojq.TermTypeNull {
+		c.check.noteFit()
+	}
+
+	name := fmt.Sprint("_compare", c.index)
 	s.comparisons = append(s.comparisons, c)
-	s.functions = append(s.functions, gojq.WithFunction(call.Name, 2, 2, c.apply))
-	*q = gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeFunc, Func: call}}
+	s.functions = append(s.functions, gojq.WithFunction(name, 3, 3, c.apply))
+	*q = gojq.Query{Term: callTerm(name, q.Left, q.Right, &gojq.Query{Term: callTerm(bindingVariable)})}
 }
 
-// replaceIn turns "IN(a)" into "any(. == a; .)".
-func (s *subset) replaceIn(call *gojq.Func, text string) {
-	identity := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
-	equality := &gojq.Query{Left: identity, Op: gojq.OpEq, Right: call.Args[0]}
-	s.replaceComparison(equality, text, text)
-	call.Name, call.Args = "any", []*gojq.Query{equality, identity}
+// replaceIn turns the argument of "IN(a, b)" into ". == a, . == b", so that each value has its own check.
+func (s *subset) replaceIn(values *gojq.Query, input *place, text string) {
+	if values.Op == gojq.OpComma && isConstantQuery(values) {
+		s.replaceIn(values.Left, input, text)
+		s.replaceIn(values.Right, input, text)
+		return
+	}
+
+	*values = gojq.Query{Left: identityQuery(), Op: gojq.OpEq, Right: new(*values)}
+	s.replaceComparison(values, input, text)
 }
+
+func identityQuery() *gojq.Query { return &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}} }
 
 func numberQuery(n int) *gojq.Query {
 	return &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: fmt.Sprint(n)}}
@@ -68,7 +93,7 @@ func (c *comparison) apply(_ any, operands []any) any {
 	leftText, isLeftText := left.(string)
 	rightText, isRightText := right.(string)
 	if isLeftText && isRightText {
-		return c.holds(c.compareTexts(leftText, rightText))
+		return c.holds(c.compareTexts(leftText, rightText, operands[2].(*binding).operands[c.index]))
 	}
 	if left == nil || right == nil {
 		return c.holds(gojq.Compare(left, right))
@@ -76,7 +101,7 @@ func (c *comparison) apply(_ any, operands []any) any {
 
 	left, right = asNumber(left, right), asNumber(right, left)
 	if leftType, rightType := gojq.TypeOf(left), gojq.TypeOf(right); leftType != rightType {
-		c.noteMismatch("its sides have the types %s and %s", leftType, rightType)
+		c.check.noteMismatch(typeMismatch, leftType, rightType)
 		if c.isOrdering() {
 			return fmt.Errorf("cannot compare the types %s and %s; put a date in quotes, or use tonumber or numbers",
 				leftType, rightType)
@@ -84,40 +109,84 @@ func (c *comparison) apply(_ any, operands []any) any {
 		return c.operator == gojq.OpNe
 	}
 
-	c.noteFit()
+	c.check.noteFit()
 	if isNaN(left) || isNaN(right) {
 		return c.operator == gojq.OpNe
 	}
 	return c.holds(gojq.Compare(left, right))
 }
 
-// compareTexts compares two times of the same kind by their values, and any other texts by their bytes.
-func (c *comparison) compareTexts(left, right string) int {
+// compareTexts orders two times of the same kind by their values, and any other texts by their bytes.
+//
+// Texts such as "7s" and "007s" may be IDs, so equality uses the values only if the schema declares a time,
+// or if both texts are timestamps with a zone.
+func (c *comparison) compareTexts(left, right string, types operandTypes) int {
 	a, b := c.momentOf(left), c.momentOf(right)
-	if a.kind == b.kind && a.kind != notTime {
-		c.noteFit()
-		return a.Compare(b.Time)
+	a, b = a.against(b.kind, left), b.against(a.kind, right)
+	areTimes := a.kind == b.kind && a.kind != notTime
+
+	value, kind, other := left, a.kind, right
+	if c.isReversed {
+		value, kind, other = right, b.kind, left
+	}
+	switch {
+	case types.isRefuted:
+	case !c.isOrdering() || areTimes || other == "":
+		c.check.noteFit()
+	case kind != notTime:
+		c.check.noteMismatch("%.40q is not a %s, such as %.40q", other, kind, value)
+	case value != "": // an empty text often stands for a missing time
+		c.check.noteFit()
 	}
 
-	if !c.history.hasFit.Load() && c.isReversed {
-		c.noteTexts(right, b.kind, left)
-	} else if !c.history.hasFit.Load() {
-		c.noteTexts(left, a.kind, right)
+	if areTimes && (c.isOrdering() || types.isTime || a.hasZone && b.hasZone && !types.isRaw) {
+		return a.Compare(b.Time)
 	}
 	return strings.Compare(left, right)
 }
 
-// noteTexts records whether a record's text is of a type to which the other text belongs.
-func (c *comparison) noteTexts(value string, kind momentKind, other string) {
-	hasSymbol := c.enum.Load()
-	switch {
-	case kind != notTime && (kind != instant || !c.isOrdering() || !isTimePrefix(other)):
-		c.noteMismatch("%.40q is not a %s, such as %.40q", other, kind, value)
-	case hasSymbol != nil && !c.isOrdering() && (*hasSymbol)(value) && !(*hasSymbol)(other):
-		c.noteMismatch("%.40q is not a value of the enum, such as %.40q", other, value)
-	default:
-		c.noteFit()
+var (
+	literalTypes = map[gojq.TermType]string{
+		gojq.TermTypeString: "string", gojq.TermTypeNumber: "number",
+		gojq.TermTypeTrue: "boolean", gojq.TermTypeFalse: "boolean",
 	}
+	shapeTypes = map[jsonshape.Kind]string{
+		jsonshape.Boolean: "boolean", jsonshape.Number: "number", jsonshape.Text: "string",
+		jsonshape.Record: "object", jsonshape.Map: "object", jsonshape.Array: "array",
+	}
+	timeShapes = map[jsonshape.Kind]struct {
+		kind    momentKind
+		example string
+	}{
+		jsonshape.Instant:   {instant, "2026-01-31T12:00:00Z"},
+		jsonshape.TimeOfDay: {timeOfDay, "12:30"},
+		jsonshape.Duration:  {duration, "1.5s"},
+	}
+)
+
+// mismatchWith returns the reason why no value of a shape fits the constant, or "". isDecided is false if only
+// the records can show that. For example, an enum is a number if the schema lacks its symbol.
+func (c *comparison) mismatchWith(s *jsonshape.Shape) (reason string, isDecided bool) {
+	if c.literal == nil || literalTypes[c.literal.Type] == "" {
+		return "", false
+	}
+
+	literalType, shapeType := literalTypes[c.literal.Type], shapeTypes[s.Kind]
+	text, isText := stringOf(&gojq.Query{Term: c.literal})
+	_, isSpecialNumber := specialNumbers[text]
+	want, isTime := timeShapes[s.Kind]
+	switch {
+	case shapeType == literalType, s.Kind == jsonshape.Number && isSpecialNumber:
+	case shapeType != "":
+		reason = fmt.Sprintf(typeMismatch, shapeType, literalType)
+	case !isText || s.Kind == jsonshape.Unknown:
+		return "", false
+	case isTime && parseMoment(text).against(want.kind, text).kind != want.kind && (text != "" || !c.isOrdering()):
+		reason = fmt.Sprintf("%.40q is not a %s, such as %q", text, want.kind, want.example)
+	case s.Kind == jsonshape.Enum && !c.isOrdering() && !s.HasSymbol(text):
+		reason = fmt.Sprintf("%.40q is not a value of the enum", text)
+	}
+	return reason, true
 }
 
 func (c *comparison) momentOf(text string) moment {
@@ -144,19 +213,6 @@ func (c *comparison) holds(order int) bool {
 		return order > 0
 	}
 	return order >= 0
-}
-
-func (c *comparison) noteFit() {
-	if !c.history.hasFit.Load() {
-		c.history.hasFit.Store(true)
-	}
-}
-
-func (c *comparison) noteMismatch(format string, args ...any) {
-	if c.history.mismatch.Load() == nil {
-		c.history.mismatch.CompareAndSwap(nil, new(fmt.Errorf(
-			"the filter's comparison %.*s fits no record: %s", errorRunesMax, c.text, fmt.Sprintf(format, args...))))
-	}
 }
 
 var specialNumbers = map[string]float64{"NaN": math.NaN(), "Infinity": math.Inf(1), "-Infinity": math.Inf(-1)}

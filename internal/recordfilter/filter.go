@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/itchyny/gojq"
@@ -20,12 +21,20 @@ const (
 // the next record would take as long.
 var ErrTooSlow = fmt.Errorf("the filter needs more than %v for one record", recordTimeMax)
 
-// Filter is a compiled condition. It is safe for concurrent use.
+// Filter is a compiled condition. It remembers how the records fit it, so each read needs its own Filter.
+// Match is safe for concurrent use.
 type Filter struct {
 	code        *gojq.Code
 	uses        map[string]bool // the fields of a record that the filter can reach
 	paths       paths
 	comparisons []*comparison
+	fields      []*fieldAccess
+	checks      []*check
+	subjects    map[string]*subject // by part; only Check uses it
+
+	mu          sync.Mutex
+	bindings    map[recordShapes]*binding
+	recordNames map[string][]string // the Protobuf messages so far, by part
 }
 
 // UsesKey reports whether the filter reads the key, which is otherwise not worth decoding.
@@ -33,18 +42,6 @@ func (f *Filter) UsesKey() bool { return f.uses[keyField] }
 
 // UsesValue is like UsesKey for the value.
 func (f *Filter) UsesValue() bool { return f.uses[valueField] }
-
-// CheckTypes returns an error if a comparison has had different types on its two sides in all records so
-// far, so that its result did not depend on their values. Call it after the last record: a single record
-// proves nothing, because a field can have several types.
-func (f *Filter) CheckTypes() error {
-	for _, c := range f.comparisons {
-		if mismatch := c.history.mismatch.Load(); mismatch != nil && !c.history.hasFit.Load() {
-			return errors.New(usertext.Printable((*mismatch).Error()))
-		}
-	}
-	return nil
-}
 
 // Match reports whether the filter has a result for r that is neither false nor null.
 //
@@ -59,7 +56,7 @@ func (f *Filter) Match(ctx context.Context, r *Record) (bool, error) {
 	limited, cancel := context.WithTimeout(ctx, recordTimeMax)
 	defer cancel()
 
-	results := f.code.RunWithContext(limited, input)
+	results := f.code.RunWithContext(limited, input, f.bindingOf(recordShapes{r.KeyShape, r.ValueShape}))
 	for {
 		result, ok := results.Next()
 		err, isError := result.(error)

@@ -9,7 +9,11 @@ import (
 	"github.com/multiraftd/multiraftd/internal/position"
 )
 
-const timeBytesMax = 100
+const (
+	timeBytesMax = 100
+	// zoneLetters start Z, UTC, GMT and an offset.
+	zoneLetters = "ZzUuGg+-"
+)
 
 type momentKind string
 
@@ -24,7 +28,8 @@ const (
 // moment is the value of a text that spells a time. A duration counts from 1970.
 type moment struct {
 	time.Time
-	kind momentKind
+	kind    momentKind
+	hasZone bool
 }
 
 var (
@@ -33,8 +38,20 @@ var (
 	timePrefixPattern = regexp.MustCompile(`^\d{4}(-\d\d(-\d\dT\d\d)?)?$`)
 )
 
-// isTimePrefix reports whether a text is a year, month or hour, which sorts correctly as text.
-func isTimePrefix(text string) bool { return timePrefixPattern.MatchString(text) }
+// against returns the meaning of m, which was parsed from text, in a comparison with the other kind. Against an
+// instant, a year, month or hour is its first instant.
+func (m moment) against(other momentKind, text string) moment {
+	const layout = "2006-01-02T15"
+	if m.kind != notTime || other != instant || !timePrefixPattern.MatchString(text) {
+		return m
+	}
+
+	t, err := time.Parse(layout[:len(text)], text)
+	if err != nil {
+		return m // the numbers are out of range, so the text is no time
+	}
+	return moment{Time: t, kind: instant}
+}
 
 func mayBeTime(text string) bool {
 	return len(text) >= 2 && len(text) <= timeBytesMax && (text[0] == '-' || text[0] >= '0' && text[0] <= '9')
@@ -47,7 +64,7 @@ func parseMoment(text string) moment {
 		return parseInstant(text)
 	case len(text) >= len("15:04") && text[2] == ':':
 		if t, err := time.Parse(time.TimeOnly[:min(len(text), len(time.TimeOnly))], text); err == nil {
-			return moment{t, timeOfDay}
+			return moment{Time: t, kind: timeOfDay}
 		}
 	case strings.HasSuffix(text, "s") && durationPattern.MatchString(text):
 		return parseDuration(text)
@@ -57,11 +74,11 @@ func parseMoment(text string) moment {
 
 func parseInstant(text string) moment {
 	// Trying the layout that fits the text first is much faster than position.ParseTime.
-	layout := time.RFC3339
+	layout, hasZone := time.RFC3339, strings.ContainsAny(text[len(time.DateOnly):], zoneLetters)
 	switch {
 	case len(text) == len(time.DateOnly):
 		layout = time.DateOnly
-	case strings.ContainsAny(text[len(time.DateOnly):], "Z+-"):
+	case hasZone:
 	case text[len(time.DateOnly)] == ' ':
 		layout = time.DateTime
 	default:
@@ -75,7 +92,7 @@ func parseInstant(text string) moment {
 	if err != nil {
 		return moment{kind: notTime}
 	}
-	return moment{t, instant}
+	return moment{t, instant, hasZone}
 }
 
 // parseDuration does not use time.Duration, which ends at 292 years. The text must match durationPattern.
@@ -89,5 +106,5 @@ func parseDuration(text string) moment {
 	if isNegative {
 		seconds, nanos = -seconds, -nanos
 	}
-	return moment{time.Unix(seconds, nanos), duration}
+	return moment{Time: time.Unix(seconds, nanos), kind: duration}
 }

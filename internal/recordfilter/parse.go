@@ -55,18 +55,22 @@ func Parse(text string) (*Filter, error) {
 	}
 
 	s := &subset{
-		text: text, uses: map[string]bool{}, histories: map[string]*history{}, constants: map[string]moment{},
-		paths: paths{names: map[string]bool{}, after: map[string][]string{}, enums: map[string]*lastEnum{}},
+		text: text, uses: map[string]bool{}, sharedChecks: map[checkKey]*check{}, constants: map[string]moment{},
+		paths: paths{names: map[string]bool{}, after: map[string][]string{}},
 	}
-	if s.checkQuery(query, true); s.err != nil {
+	if s.checkQuery(query, &place{isRecord: true}); s.err != nil {
 		return nil, s.err
 	}
 
-	code, err := gojq.Compile(query, append(s.functions, gojq.WithFunction(testFunction, 1, 1, s.patterns.test))...)
+	code, err := gojq.Compile(query, append(s.functions, gojq.WithFunction(testFunction, 1, 1, s.patterns.test),
+		gojq.WithVariables([]string{bindingVariable}))...)
 	if err != nil {
 		return nil, errorAt(text, 0, err.Error())
 	}
-	return &Filter{code: code, uses: s.uses, paths: s.paths, comparisons: s.comparisons}, nil
+	return &Filter{
+		code: code, uses: s.uses, paths: s.paths, comparisons: s.comparisons, fields: s.fields, checks: s.checks,
+		subjects: map[string]*subject{}, bindings: map[recordShapes]*binding{}, recordNames: map[string][]string{},
+	}, nil
 }
 
 func replaceOutsideStrings(text string, replacer *strings.Replacer) string {

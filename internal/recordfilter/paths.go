@@ -1,9 +1,6 @@
 package recordfilter
 
-import (
-	"slices"
-	"sync/atomic"
-)
+import "slices"
 
 // anyName precedes the name that follows "..".
 const anyName = ".."
@@ -13,14 +10,10 @@ const anyName = ".."
 type paths struct {
 	names map[string]bool
 	after map[string][]string
-	enums map[string]*lastEnum // by the name of a field that the filter compares
 	last  string
 	// readsAll is true if the filter can reach fields without naming them.
 	readsAll bool
 }
-
-// lastEnum reports whether a text is a symbol of the enum that a field had most recently.
-type lastEnum = atomic.Pointer[func(string) bool]
 
 // add must be called in the order of the filter's text.
 func (p *paths) add(name string) {
@@ -39,11 +32,4 @@ func (f *Filter) NamesAfter(name string) []string {
 		return slices.Concat(f.paths.after[name], anywhere)
 	}
 	return f.paths.after[name]
-}
-
-// NoteEnum implements schema.Reader.
-func (f *Filter) NoteEnum(field string, hasSymbol func(string) bool) {
-	if enum := f.paths.enums[field]; enum != nil {
-		enum.Store(new(hasSymbol))
-	}
 }

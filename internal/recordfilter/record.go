@@ -8,6 +8,7 @@ import (
 	"io"
 	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/internal/recordtext"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -32,6 +33,9 @@ type Record struct {
 	Offset    int64
 	// DecodedKey and DecodedValue hold the result of DecodeValues for data with a schema, or nil.
 	DecodedKey, DecodedValue []byte
+	// KeyShape and ValueShape are nil without an Avro or Protobuf schema. The records of one schema should
+	// share the pointer.
+	KeyShape, ValueShape *jsonshape.Shape
 }
 
 // toInput returns the object on which a filter runs. It omits the costly fields that are not used.

@@ -30,18 +30,20 @@ var operators = []gojq.Operator{gojq.OpPipe, gojq.OpComma, gojq.OpAnd, gojq.OpOr
 
 // subset checks that a query stays within the supported part of jq. It keeps the first error.
 //
-// In its methods, isRecord is true if the input may be the whole record.
+// Its methods take the place of an expression's input, and return the place of its output.
 type subset struct {
-	text        string
-	uses        map[string]bool
-	patterns    patterns
-	conversions int
-	paths       paths
-	comparisons []*comparison
-	histories   map[string]*history // by the text of the operand
-	constants   map[string]moment
-	functions   []gojq.CompilerOption
-	err         error
+	text         string
+	uses         map[string]bool
+	patterns     patterns
+	conversions  int
+	paths        paths
+	comparisons  []*comparison
+	fields       []*fieldAccess
+	checks       []*check
+	sharedChecks map[checkKey]*check
+	constants    map[string]moment
+	functions    []gojq.CompilerOption
+	err          error
 }
 
 // fail reports an error at the first match of a regular expression outside strings, because the
@@ -60,18 +62,16 @@ func (s *subset) fail(where, format string, args ...any) {
 
 func wordPattern(name string) string { return regexp.QuoteMeta(name) + `\b` }
 
-// checkQuery reports whether the output of q may be the whole record.
-func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
+func (s *subset) checkQuery(q *gojq.Query, input *place) *place {
 	switch {
 	case q == nil:
-		return false
 	case q.Meta != nil || len(q.Imports)+len(q.FuncDefs)+len(q.Patterns) > 0:
 		s.fail(`\b(module|import|include|def|as)\b`, "a filter cannot define functions or variables")
 	case q.Term != nil:
-		return s.checkTerm(q.Term, isRecord)
+		return s.checkTerm(q.Term, input)
 	case q.Op == gojq.OpPipe:
-		s.checkMistakes(q, isRecord)
-		return s.checkQuery(q.Right, s.checkQuery(q.Left, isRecord))
+		s.checkMistakes(q, input.isRecord)
+		return s.checkQuery(q.Right, s.checkQuery(q.Left, input))
 	case q.Op == gojq.OpAssign:
 		s.fail(`[^=!<>]=[^=]`, "compare with ==")
 	case q.Op == gojq.OpSub:
@@ -80,25 +80,25 @@ func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
 		s.fail(`^`, "the filter has no condition")
 	case !slices.Contains(operators, q.Op):
 		s.fail(regexp.QuoteMeta(q.Op.String()), "a filter cannot use the operator %v", q.Op)
+	case slices.Contains(comparisonOperators, q.Op):
+		s.checkMistakes(q, input.isRecord)
+		s.replaceComparison(q, input, q.String())
 	default:
-		s.checkMistakes(q, isRecord)
-
-		// The checks rewrite the operands.
-		text, operand := q.String(), q.Left.String()
-		if isConstantQuery(q.Left) {
-			operand = q.Right.String()
+		s.checkMistakes(q, input.isRecord)
+		left, right := s.checkSides(q, input)
+		if q.Op == gojq.OpComma || q.Op == gojq.OpAlt {
+			return eitherPlace(left, right)
 		}
-
-		left, right := s.checkQuery(q.Left, isRecord), s.checkQuery(q.Right, isRecord)
-		if left || right {
-			s.useAllFields()
-		}
-		if slices.Contains(comparisonOperators, q.Op) {
-			s.replaceComparison(q, text, operand)
-		}
-		return left || right
 	}
-	return false
+	return unknownPlace()
+}
+
+func (s *subset) checkSides(q *gojq.Query, input *place) (left, right *place) {
+	left, right = s.checkQuery(q.Left, input), s.checkQuery(q.Right, input)
+	if left.isRecord || right.isRecord {
+		s.useAllFields()
+	}
+	return left, right
 }
 
 func (s *subset) useAllFields() {
@@ -107,44 +107,77 @@ func (s *subset) useAllFields() {
 	}
 }
 
-func (s *subset) checkTerm(t *gojq.Term, isRecord bool) bool {
+// checkTerm also rewrites t, so that fieldAccess.visit precedes each field name.
+func (s *subset) checkTerm(t *gojq.Term, at *place) *place {
+	head, suffixes := new(*t), t.SuffixList
+	head.SuffixList = nil
 	switch t.Type {
 	case gojq.TermTypeIdentity:
 	case gojq.TermTypeRecurse:
 		s.paths.readsAll, s.paths.last = true, anyName
 		s.useAllFields()
-		isRecord = false
+		at = unknownPlace()
 	case gojq.TermTypeIndex:
-		s.checkIndex(t.Index, isRecord)
-		isRecord = false
+		head, suffixes = identityQuery().Term, slices.Concat([]*gojq.Suffix{{Index: t.Index}}, suffixes)
 	case gojq.TermTypeFunc:
-		isRecord = s.checkCall(t.Func, isRecord)
+		if t.Func.Name == "has" && len(t.Func.Args) == 1 {
+			// A test for a field needs no check of its name.
+			name, _ := stringOf(t.Func.Args[0])
+			head = s.visitBefore(&fieldAccess{name: name, check: &check{}}, head)
+		}
+		at = s.checkCall(t.Func, at)
 	case gojq.TermTypeQuery:
-		isRecord = s.checkQuery(t.Query, isRecord)
+		at = s.checkQuery(t.Query, at)
 	default:
+		at = unknownPlace()
 		if !isConstant(t) {
 			s.fail(`[{@]|(^|[^\w.\]])\[|\b(if|try|reduce|foreach|label|break)\b`,
 				"a filter cannot build values or use control flow, as in %.40s", t)
 		} else if t.Type == gojq.TermTypeString {
-			s.constants[t.Str.Str] = parseMoment(t.Str.Str)
+			s.constants[t.Str.Str], at = parseMoment(t.Str.Str), textPlace(t.Str.Str)
 		}
-		isRecord = false
 	}
 
-	for _, suffix := range t.SuffixList {
-		if suffix.Index != nil {
-			s.checkIndex(suffix.Index, isRecord)
+	for i := 0; i < len(suffixes); i++ {
+		suffix := suffixes[i]
+		switch name := s.checkIndex(suffix.Index, at.isRecord); {
+		case suffix.Iter:
+			s.paths.readsAll = true
+			if at.isRecord {
+				s.useAllFields()
+			}
+			at = at.elements()
+		case suffix.Index == nil:
+		case suffix.Index.IsSlice:
+			at = at.slice()
+		case name == "":
+			at = at.elements()
+		case at.isRecord:
+			at = at.field(name)
+		default:
+			isOptional := i+1 < len(suffixes) && suffixes[i+1].Optional
+			field := s.addField(at, name, isOptional)
+			read := s.visitBefore(field, &gojq.Term{Type: gojq.TermTypeIndex, Index: suffix.Index})
+			if isOptional {
+				i++
+				read.SuffixList = []*gojq.Suffix{suffixes[i]}
+			}
+			head, at = pipe(head, read), field.place
+			continue
 		}
-		s.paths.readsAll = s.paths.readsAll || suffix.Iter
-		if suffix.Iter && isRecord {
-			s.useAllFields()
-		}
-		isRecord = isRecord && suffix.Index == nil && !suffix.Iter
+		head.SuffixList = append(head.SuffixList, suffix)
 	}
-	return isRecord
+
+	*t = *head
+	return at
 }
 
-func (s *subset) checkIndex(index *gojq.Index, isRecord bool) {
+// checkIndex returns the name of the field, or "" if the index is nil or a number.
+func (s *subset) checkIndex(index *gojq.Index, isRecord bool) string {
+	if index == nil {
+		return ""
+	}
+
 	name := index.Name
 	if index.Str != nil {
 		name = index.Str.Str
@@ -163,9 +196,10 @@ func (s *subset) checkIndex(index *gojq.Index, isRecord bool) {
 	case name != "":
 		s.paths.add(name)
 	}
+	return name
 }
 
-func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
+func (s *subset) checkCall(call *gojq.Func, input *place) *place {
 	where := wordPattern(call.Name)
 	f, ok := functions[call.Name]
 	if f.isConversion {
@@ -192,27 +226,37 @@ func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
 	case call.Name == "IN" && call.Args[0].Term != nil && call.Args[0].Term.Array != nil:
 		s.fail(where, `list the values without brackets, as in IN("NEW", "PAID")`)
 	case call.Name == "select":
-		s.checkQuery(call.Args[0], isRecord)
-		return isRecord
+		s.checkQuery(call.Args[0], input)
+		return input
 	case (call.Name == "any" || call.Name == "all") && len(call.Args) == 2:
-		s.checkQuery(call.Args[1], s.checkQuery(call.Args[0], isRecord))
+		s.checkQuery(call.Args[1], s.checkQuery(call.Args[0], input))
 	default:
-		if isRecord {
-			s.useAllFields()
-		}
-
-		text := call.String()
-		for _, argument := range call.Args {
-			if name, ok := stringOf(argument); ok && call.Name == "has" {
-				s.paths.add(name)
-			}
-			s.checkQuery(argument, false)
-		}
-		if call.Name == "IN" {
-			s.replaceIn(call, text)
-		}
+		s.checkArguments(call, input)
 	}
-	return false
+	return unknownPlace()
+}
+
+func (s *subset) checkArguments(call *gojq.Func, input *place) {
+	if input.isRecord {
+		s.useAllFields()
+		input = unknownPlace()
+	}
+
+	switch call.Name {
+	case "IN":
+		s.replaceIn(call.Args[0], input, call.String())
+		call.Name, call.Args = "any", []*gojq.Query{call.Args[0], identityQuery()}
+		return
+	case "any", "all":
+		input = input.elements()
+	}
+
+	for _, argument := range call.Args {
+		if name, ok := stringOf(argument); ok && call.Name == "has" {
+			s.paths.add(name)
+		}
+		s.checkQuery(argument, input)
+	}
 }
 
 func (s *subset) replaceTest(call *gojq.Func) {

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 const (
+	shapesMax       = 64
 	failuresMax     = 1024
 	failureLifetime = 30 * time.Second
 )
@@ -31,6 +34,12 @@ type Decoder struct {
 	schemasMax int
 	schemas    map[SchemaRef]schema.Parsed
 	failures   map[SchemaRef]failure
+	shapes     map[shapeKey]*jsonshape.Shape
+}
+
+type shapeKey struct {
+	schema      SchemaRef
+	recordNames string
 }
 
 type failure struct {
@@ -57,7 +66,9 @@ func (f failure) after(err error) failure {
 
 // New returns a Decoder that caches up to schemasMax schemas.
 func New(lookup Lookup, schemasMax int) *Decoder {
-	return &Decoder{lookup, schemasMax, map[SchemaRef]schema.Parsed{}, map[SchemaRef]failure{}}
+	return &Decoder{
+		lookup, schemasMax, map[SchemaRef]schema.Parsed{}, map[SchemaRef]failure{}, map[shapeKey]*jsonshape.Shape{},
+	}
 }
 
 // Decode returns a key or value as one line of JSON. It returns nil and no error if f is nil.
@@ -65,11 +76,34 @@ func (d *Decoder) Decode(ctx context.Context, f *Framed) ([]byte, error) {
 	return d.decode(ctx, f, schema.Parsed.Decode)
 }
 
-// DecodeValues is like Decode, but returns the result of schema.Typed.DecodeValues.
-func (d *Decoder) DecodeValues(ctx context.Context, f *Framed, reader schema.Reader) ([]byte, error) {
-	return d.decode(ctx, f, func(parsed schema.Parsed, payload []byte) ([]byte, error) {
-		return unwrapTyped(parsed).(schema.Typed).DecodeValues(payload, reader)
+// DecodeValues is like Decode, but returns the results of schema.Typed.DecodeValues and schema.Typed.Shape.
+func (d *Decoder) DecodeValues(
+	ctx context.Context, f *Framed, reader schema.Reader,
+) (data []byte, shape *jsonshape.Shape, err error) {
+	data, err = d.decode(ctx, f, func(parsed schema.Parsed, payload []byte) ([]byte, error) {
+		parsed = unwrapTyped(parsed)
+		values, err := parsed.(schema.Typed).DecodeValues(payload, reader)
+		if err == nil {
+			shape = d.shapeOf(parsed, f)
+		}
+		return values, err
 	})
+	return data, shape, err
+}
+
+func (d *Decoder) shapeOf(parsed schema.Parsed, f *Framed) *jsonshape.Shape {
+	names, err := parsed.(schema.Checkable).RecordNames(f.Payload)
+	if err != nil {
+		return nil // the payload has been decoded, so this is a JSON Schema without a title, which has no shape
+	}
+
+	key := shapeKey{f.Schema, strings.Join(names, " ")}
+	shape, ok := d.shapes[key]
+	if !ok {
+		shape = parsed.(schema.Typed).Shape(names)
+		putBounded(d.shapes, key, shape, shapesMax)
+	}
+	return shape
 }
 
 func (d *Decoder) decode(
@@ -131,7 +165,7 @@ func (d *Decoder) find(ctx context.Context, id SchemaRef) (schema.Parsed, error)
 	return parsed, nil
 }
 
-func putBounded[V any](cache map[SchemaRef]V, id SchemaRef, value V, entriesMax int) {
+func putBounded[K comparable, V any](cache map[K]V, id K, value V, entriesMax int) {
 	for victim := range cache { // map order makes the eviction random
 		if len(cache) < entriesMax {
 			break

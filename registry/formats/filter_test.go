@@ -2,8 +2,10 @@ package formats
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/registry/schema"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -29,13 +32,32 @@ func mustFilter(t testing.TB, text string) *recordfilter.Filter {
 func matches(t testing.TB, filter *recordfilter.Filter, parsed schema.Parsed, payload string) bool {
 	t.Helper()
 
-	values, err := parsed.(schema.Typed).DecodeValues([]byte(payload), filter)
-	testkit.Must(t, err)
-	isMatch, err := filter.Match(t.Context(), &recordfilter.Record{DecodedValue: values})
+	isMatch, err := match(t, filter, parsed, payload)
 	if err != nil {
-		t.Fatalf("Match(%s) failed: %v", values, err)
+		t.Fatalf("Match(%q) failed: %v", payload, err)
 	}
 	return isMatch
+}
+
+func match(t testing.TB, filter *recordfilter.Filter, parsed schema.Parsed, payload string) (bool, error) {
+	t.Helper()
+
+	values, err := parsed.(schema.Typed).DecodeValues([]byte(payload), filter)
+	testkit.Must(t, err)
+	shape := parsed.(schema.Typed).Shape([]string{"M"})
+	return filter.Match(t.Context(), &recordfilter.Record{DecodedValue: values, ValueShape: shape})
+}
+
+func versionsOf(schemas ...schema.Parsed) recordfilter.Versions {
+	return func(_ context.Context, _ string, names []string) iter.Seq2[*jsonshape.Shape, error] {
+		return func(yield func(*jsonshape.Shape, error) bool) {
+			for _, parsed := range schemas {
+				if !yield(parsed.(schema.Typed).Shape(names), nil) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // column is a type in all three formats. Its values are numbers from 0, in their natural order.
@@ -174,7 +196,7 @@ func TestFilterEqualsComparisonOfValues(t *testing.T) {
 					}
 				}
 			}
-			testkit.Must(t, filter.CheckTypes())
+			testkit.Must(t, filter.Check(t.Context(), versionsOf(), true))
 		}
 	}
 }
@@ -202,7 +224,7 @@ func TestFilterSeesValuesOfSchema(t *testing.T) {
 		{declared, "\x00", `.value.s == "B" and .value.i == -2 and .value.f == 1.5 and .value.n == null`, ""},
 		{unions, longs, `.value.amount.long == 5 and .value.n == 5 and .value.amount.int == null`, ""},
 		{unions, longs, `.value.all.k.long == 5 and (.value.amount | has("long"))`, ""},
-		{unions, longs, `.value.all[].long == 5 and .value.long == null and .value.n == 5`, ""},
+		{unions, longs, `.value.all[].long == 5 and .value.long == null and .value.n == 5`, `field "long"`},
 		{unions, longs, `.. | .long? == 5`, ""},
 		{mustParse(t, schema.Avro, `["int","long"]`), "\x02\x0a", `.value.long == 5`, ""},
 		{mustParse(t, schema.Avro, enum(`["A"]`)), "\x00", `.value != "B"`, "not a value of the enum"},
@@ -211,7 +233,101 @@ func TestFilterSeesValuesOfSchema(t *testing.T) {
 		if !matches(t, filter, c.parsed, c.payload) {
 			t.Errorf("Match(%s) = false, want true", c.filter)
 		}
-		checkError(t, c.filter, filter.CheckTypes(), c.wantErr)
+		checkError(t, c.filter, filter.Check(t.Context(), versionsOf(), true), c.wantErr)
+	}
+}
+
+const shopProto = proto3 + `import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+	import "google/protobuf/timestamp.proto"; import "google/protobuf/duration.proto";
+	message M { enum S { NEW = 0; PAID = 1; } S status = 1; int64 order_id = 2; Ship ship = 3;
+		google.protobuf.Any body = 4; google.protobuf.Timestamp at = 5; google.protobuf.Duration wait = 6;
+		map<string, int32> counts = 7; google.protobuf.Struct extra = 8; repeated Ship ships = 9; string sku = 10; }
+	message Ship { enum S { NEW = 0; SENT = 1; } S status = 1; string parcel = 2; }
+	message Refund { int32 cents = 1; }`
+
+// The subject's versions decide after one record, even about a condition that the record does not reach.
+func TestFilterIsCheckedAgainstSchema(t *testing.T) {
+	shop := mustParse(t, schema.Protobuf, shopProto)
+	for text, wantErr := range map[string]string{
+		`.value.stauts != "PAID"`:                                        `field "stauts"`,
+		`.value.orderId < 5`:                                             "order_id",
+		`.value.parcel == null`:                                          `field "parcel"`,
+		`.value.ships | any(.parcl == "a")`:                              `field "parcl"`,
+		`.value.status == "NEW" or .value.status != "TSET"`:              `"TSET" is not a value`,
+		`.value.status | IN("NEW", "PAYED")`:                             `"PAYED" is not a value`,
+		`(.value.status // "NONE") != "TSET"`:                            `"TSET" is not a value`,
+		`.value.status == "SENT"`:                                        `"SENT" is not a value`,
+		`.value.order_id > 0 and .value.order_id != "7"`:                 "types number and string",
+		`.value.at < "2026-1-15"`:                                        "is not a time",
+		`.value.wait > "1m"`:                                             "is not a duration",
+		`.value.order_id == 7 or .value.order_id == "7"`:                 "",
+		`.value.status == "PAID" or .value.ship.status == "SENT"`:        "",
+		`(.value.status // "NONE") != "NONE"`:                            "",
+		`.value.counts.a, .value.extra.a.b, .value.body.a, .value.cents`: "",
+		`.value | has("other")`:                                          "",
+	} {
+		filter := mustFilter(t, text)
+		matches(t, filter, shop, "\x00"+bytesField(3, ""))
+		checkError(t, text, filter.Check(t.Context(), versionsOf(shop), false), wantErr)
+	}
+}
+
+func TestFilterAcceptsOtherVersions(t *testing.T) {
+	first := mustParse(t, schema.Avro, record(`{"name":"s","type":`+enum(`["A"]`)+`}`))
+	second := mustParse(t, schema.Avro, record(`{"name":"s","type":`+enum(`["A","B"]`)+`},{"name":"n","type":"int"}`))
+	for _, c := range []struct {
+		filter                     string
+		versions                   []schema.Parsed
+		wantEarlyErr, wantFinalErr string
+	}{
+		{`.value.s == "B" or .value.n == 1`, []schema.Parsed{first, second}, "", ""},
+		{`.value.s == "C"`, []schema.Parsed{first, second}, "is not a value", "is not a value"},
+		{`.value.n == 1`, nil, "", `field "n"`},
+		{`.value.n? == 1`, nil, "", ""},
+		{`.value.n? == 1`, []schema.Parsed{first}, "", `field "n"`},
+	} {
+		filter := mustFilter(t, c.filter)
+		matches(t, filter, first, "\x00")
+		checkError(t, c.filter, filter.Check(t.Context(), versionsOf(c.versions...), false), c.wantEarlyErr)
+		checkError(t, c.filter, filter.Check(t.Context(), versionsOf(c.versions...), true), c.wantFinalErr)
+	}
+}
+
+func TestFilterEqualityFollowsSchemaType(t *testing.T) {
+	shop := mustParse(t, schema.Protobuf, shopProto)
+	fields := bytesField(5, "") + bytesField(6, varintField(1, 7)) + bytesField(10, "7s")
+	payload := "\x00" + fields + bytesField(4, packAny("M", fields))
+	for text, want := range map[string]bool{
+		`.value.at == "1970-01-01"`:  true,
+		`.value.wait | IN("7.0s")`:   true,
+		`.value.body.wait == "7.0s"`: true,
+		`.value.sku == "7.0s"`:       false,
+	} {
+		if got := matches(t, mustFilter(t, text), shop, payload); got != want {
+			t.Errorf("Match(%s) = %t, want %t", text, got, want)
+		}
+	}
+}
+
+func TestFilterReadsAny(t *testing.T) {
+	shop := mustParse(t, schema.Protobuf, shopProto)
+	for _, c := range []struct {
+		packed, filter string
+		want           bool
+		wantErr        string
+	}{
+		{"Ship", `.value.body | .type_url == "t/Ship" and .["@type"] == "t/Ship" and .parcel == "a"`, true, ""},
+		{"Other", `.value.body | .type_url == "t/Other" and .["@type"] == "t/Other" and .value != null`, true, ""},
+		{"Other", `.value.body["@type"] == "t/Ship" and .value.body.parcel == "a"`, false, ""},
+		{"Other", `.value.body.parcel? != "a"`, false, ""},
+		{"Other", `.value.body.parcel != "a"`, false, `cannot read the field "parcel"`},
+		{"Other", `.value.body | has("parcel")`, false, `cannot read the field "parcel"`},
+	} {
+		got, err := match(t, mustFilter(t, c.filter), shop, "\x00"+bytesField(4, packAny(c.packed, bytesField(2, "a"))))
+		checkError(t, c.filter, err, c.wantErr)
+		if got != c.want {
+			t.Errorf("Match(%s) = %t for a %s, want %t", c.filter, got, c.packed, c.want)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -49,6 +50,10 @@ func (g guarded) DecodeValues(payload []byte, reader schema.Reader) ([]byte, err
 	return g.decode(func(p schema.Parsed, payload []byte) ([]byte, error) {
 		return p.(schema.Typed).DecodeValues(payload, reader)
 	}, payload)
+}
+
+func (g guarded) Shape(recordNames []string) *jsonshape.Shape {
+	return g.Parsed.(schema.Typed).Shape(recordNames)
 }
 
 func (g guarded) decode(method func(schema.Parsed, []byte) ([]byte, error), payload []byte) (_ []byte, err error) {

@@ -3,6 +3,8 @@ package schema
 import (
 	"errors"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 )
 
 // Type is a schema language, spelled as in the REST API.
@@ -65,8 +67,12 @@ type Typed interface {
 	DecodeTyped(payload []byte) ([]byte, error)
 	// DecodeValues returns the JSON for a filter. Unlike DecodeTyped, it fills in Protobuf's defaults,
 	// shows wrapped 64-bit integers as numbers and the years before 1000 as text, and names the branch
-	// of an Avro union only if the reader asks for a branch. It replaces invalid UTF-8.
+	// of an Avro union only if the reader asks for a branch. It replaces invalid UTF-8. A Protobuf Any
+	// has both "@type" and "type_url".
 	DecodeValues(payload []byte, reader Reader) ([]byte, error)
+	// Shape describes the results of DecodeValues for the records that have the given Checkable.RecordNames.
+	// It returns nil for a JSON Schema.
+	Shape(recordNames []string) *jsonshape.Shape
 	// NewEncoder returns the inverse of Decode and DecodeTyped. message names a Protobuf message;
 	// the default is the first one. It must be empty for the other languages.
 	NewEncoder(message string) (Encoder, error)
@@ -78,8 +84,6 @@ type Reader interface {
 	MayRead(field string) bool
 	// NamesAfter returns the names that can follow a name in a path. The name of the root is empty.
 	NamesAfter(name string) []string
-	// NoteEnum is called for each value of an enum, with the name of its field.
-	NoteEnum(field string, hasSymbol func(string) bool)
 }
 
 // Checkable is implemented by every result of formats.Parse.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -35,6 +36,7 @@ type recordDecoder struct {
 type decodedValue struct {
 	schema decoding.SchemaRef
 	json   []byte
+	shape  *jsonshape.Shape // set only for a filter
 	err    error
 	doubt  string
 }

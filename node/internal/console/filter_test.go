@@ -197,6 +197,32 @@ func TestDownloadsAreLimited(t *testing.T) {
 	})
 }
 
+// The only number is the oldest record, so it is in the first or the last step, depending on the direction.
+func TestFilterIsCheckedAcrossSearchSteps(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		r.createTopic("ids", append([]string{`{"id":5}`}, slices.Repeat([]string{`{"id":"a"}`}, 200)...)...)
+
+		for _, from := range []string{"", "start"} {
+			for filter, wantErrors := range map[string]int{`.value.id != 5`: 0, `.value.id != true`: 1} {
+				var failedSteps int
+				for next := "/topic" + filterQuery("ids", filter) + "&from=" + from; next != ""; {
+					page := r.assertPageContains(200, "searched", next, nil)
+					failedSteps += strings.Count(page, "fits no record")
+					_, next, _ = strings.Cut(page, `data-next="`)
+					next, _, _ = strings.Cut(next, `"`)
+					next = html.UnescapeString(next)
+				}
+				if failedSteps != wantErrors {
+					t.Errorf("search %s from %q has %d errors, want %d", filter, from, failedSteps, wantErrors)
+				}
+			}
+		}
+	})
+}
+
 func TestFilterReadsFieldsOfEveryFormat(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -222,6 +248,9 @@ func TestFilterReadsFieldsOfEveryFormat(t *testing.T) {
 			query = filterQuery(topic, `.value.status == 1`)
 			r.assertPageContains(200, "fits no record", "/topic"+query, nil)
 			r.assertPageContains(400, "fits no record", "/matches"+query, nil)
+			if topic != "JSON" {
+				r.assertPageContains(400, "has only the fields status", "/matches"+filterQuery(topic, `.value.s`), nil)
+			}
 		}
 	})
 }

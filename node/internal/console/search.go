@@ -105,8 +105,15 @@ func (t topicReader) searchRecords(
 		progress.FilterProblem = *matcher.filterProblem.Load()
 	}
 
-	if err := matcher.checkTypes(); err != nil {
-		f.Problems = append(f.Problems, err.Error())
+	// A record of any step can fit the filter, so each step passes its findings on.
+	var filterState string
+	if filter := f.parsedFilter; filter != nil {
+		filter.AddState(r.FormValue("fits"))
+		isComplete := remaining == 0 && progress.skippedPartitions == 0 && !progress.isAborted
+		if err := t.checkFilter(r.Context(), filter, isComplete); err != nil {
+			f.Problems = append(f.Problems, err.Error())
+		}
+		filterState = filter.State()
 	}
 
 	criteria := []any{"partition", f.Partition, "from", f.From, "find", f.Query, "filter", f.Filter}
@@ -121,7 +128,7 @@ func (t topicReader) searchRecords(
 		progress.Percent = int64(100 * searched / (searched + float64(remaining)))
 		progress.NextURL = topicURL("/topic", t.topic, append(criteria, "resume", cursor,
 			"searched", progress.searched.records, "unfilterable", progress.searched.unfilterable,
-			"found", progress.found, "skipped", progress.skippedPartitions)...)
+			"found", progress.found, "skipped", progress.skippedPartitions, "fits", filterState)...)
 	}
 
 	f.Search = progress

@@ -105,7 +105,7 @@ func (d *matchDownload) sendAll(ctx context.Context, partitions []partitionStatu
 		}
 	}
 
-	if err := d.matcher.checkTypes(); err != nil {
+	if err := d.checkFilter(ctx, d.matcher.filter, true); err != nil {
 		return usageError(err.Error())
 	}
 	if err := d.addWarnings(); err != nil {
@@ -190,8 +190,7 @@ func (d *matchDownload) addIfMatch(ctx context.Context, partition uint32, r *sto
 // there is one.
 type allFields struct{ filter *recordfilter.Filter }
 
-func (allFields) MayRead(string) bool                { return true }
-func (allFields) NoteEnum(string, func(string) bool) {}
+func (allFields) MayRead(string) bool { return true }
 
 func (a allFields) NamesAfter(name string) []string {
 	if a.filter == nil {

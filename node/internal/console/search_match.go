@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/registry"
@@ -54,7 +56,7 @@ func (m *recordMatcher) match(ctx context.Context, partition uint32, r *storedRe
 	if hasText || m.filter == nil {
 		m.decoder.decode(ctx, r)
 		if !m.containsText(r) {
-			return isMismatch, nil
+			return isMismatch, m.noteFits(ctx, partition, r)
 		}
 	}
 	if m.filter == nil {
@@ -72,6 +74,25 @@ func (m *recordMatcher) match(ctx context.Context, partition uint32, r *storedRe
 	return result, err
 }
 
+// noteFits runs the filter on a record that lacks the search text, because that record can be the only one
+// that shows the filter to be valid.
+func (m *recordMatcher) noteFits(ctx context.Context, partition uint32, r *storedRecord) error {
+	if m.filter == nil || m.filter.IsValid() {
+		return nil
+	}
+
+	values := m.decodeValues(ctx, r, m.filter, m.filter.UsesKey(), m.filter.UsesValue())
+	if decoding.MayHideValue(errors.Join(values.decodedKey.err, values.decodedValue.err)) {
+		m.filter.NoteHidden()
+	}
+
+	_, err := m.memory.Match(m.requestCtx, m.filter, filterInput(partition, &values))
+	if errors.Is(err, recordfilter.ErrTooSlow) {
+		return err
+	}
+	return nil // the record is not a match in any case, so it does not count as unfilterable
+}
+
 // decodeValues returns a copy of r with the chosen parts in the form on which a filter runs.
 func (m *recordMatcher) decodeValues(
 	ctx context.Context, r *storedRecord, reader schema.Reader, needsKey, needsValue bool,
@@ -81,7 +102,7 @@ func (m *recordMatcher) decodeValues(
 		if isNeeded && data != nil && d.decoder != nil {
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			v.json, v.err = d.decoder.DecodeValues(ctx, data, reader)
+			v.json, v.shape, v.err = d.decoder.DecodeValues(ctx, data, reader)
 		}
 		return v
 	}
@@ -98,6 +119,8 @@ func filterInput(partition uint32, values *storedRecord) *recordfilter.Record {
 		Offset:       values.Offset,
 		DecodedKey:   values.decodedKey.json,
 		DecodedValue: values.decodedValue.json,
+		KeyShape:     values.decodedKey.shape,
+		ValueShape:   values.decodedValue.shape,
 	}
 }
 
@@ -126,6 +149,10 @@ func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchRes
 	passes, err := m.memory.Match(m.requestCtx, m.filter, filterInput(partition, r))
 	isHidden := m.filter.UsesKey() && decoding.MayHideValue(r.decodedKey.err) ||
 		m.filter.UsesValue() && decoding.MayHideValue(r.decodedValue.err)
+	if isHidden {
+		m.filter.NoteHidden()
+	}
+
 	switch {
 	case passes && !isHidden:
 		return isMatch, nil
@@ -154,10 +181,26 @@ func (m *recordMatcher) applyFilter(partition uint32, r *storedRecord) (matchRes
 	return isUnfilterable, nil
 }
 
-// checkTypes is recordfilter.Filter.CheckTypes for a search that may have no filter.
-func (m *recordMatcher) checkTypes() error {
-	if m.filter == nil {
+// checkFilter is recordfilter.Filter.Check for a search that may have no filter.
+func (t topicReader) checkFilter(ctx context.Context, filter *recordfilter.Filter, isComplete bool) error {
+	if filter == nil {
 		return nil
 	}
-	return m.filter.CheckTypes()
+
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return filter.Check(ctx, t.versions, isComplete)
+}
+
+// versions implements recordfilter.Versions. It runs only after a record was decoded, so the registry exists.
+func (t topicReader) versions(ctx context.Context, part string, names []string) iter.Seq2[*jsonshape.Shape, error] {
+	schemas, subject := t.console.cfg.Schemas, t.topic.GetName()+"-"+part
+	parse := func(number int) (schema.Parsed, error) {
+		version, err := schemas.Version(ctx, subject, number)
+		if err != nil {
+			return nil, err
+		}
+		return schemas.Resolve(ctx, decoding.SchemaRef{ID: version.ID, Subject: subject})
+	}
+	return decoding.VersionShapes(func() ([]int, error) { return schemas.Versions(ctx, subject) }, parse, names)
 }

@@ -131,7 +131,10 @@ func (c *copyOptions) run(cmd *cobra.Command, cluster *client.Client) error {
 		registry := &lazyRegistry{options: c.Options, url: c.registryURL}
 		defer registry.close()
 
-		job.selector = newRecordSelector(c.filter, registry.lookup, c.topic, c.Stderr)
+		job.selector = newRecordSelector(c.filter, registry, c.topic, c.Stderr)
+		if err := job.checkFilterAhead(cmd.Context(), cluster); err != nil {
+			return fmt.Errorf("no records were copied: %w", err)
+		}
 	}
 
 	result, err := job.run(cmd.Context(), cluster)
@@ -144,7 +147,7 @@ func (c *copyOptions) run(cmd *cobra.Command, cluster *client.Client) error {
 	}
 
 	if err == nil && c.filter != nil {
-		err = job.selector.checkApplied()
+		err = job.selector.checkApplied(cmd.Context(), true)
 	}
 
 	result.IsComplete = err == nil

@@ -85,6 +85,20 @@ func (j *copyJob) run(ctx context.Context, c *client.Client) (copyResult, error)
 	return j.result(), cmp.Or(j.appendErr, err)
 }
 
+// checkFilterAhead keeps a copy with an invalid filter from storing records.
+func (j *copyJob) checkFilterAhead(ctx context.Context, c *client.Client) error {
+	if j.options.isDryRun {
+		return nil
+	}
+
+	return j.selector.checkAhead(ctx, func(checker *recordSelector) error {
+		options := *j.options
+		options.isDryRun = true
+		_, err := (&copyJob{options: &options, plan: j.plan, selector: checker}).run(ctx, c)
+		return err
+	})
+}
+
 func (j *copyJob) copyRanges(ctx context.Context, c *client.Client) (err error) {
 	reading, stopReading := context.WithCancel(ctx)
 	defer stopReading()

@@ -46,6 +46,8 @@ type readOptions struct {
 	readConfig  client.ReadConfig
 	writeRecord recordPrintFunc
 	selector    *recordSelector // nil without --filter
+	// isCutShort is true if the command has ended before the end of its range.
+	isCutShort bool
 }
 
 const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
@@ -179,8 +181,8 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 	defer registry.close()
 
 	if r.filter != nil {
-		r.selector = newRecordSelector(r.filter, registry.lookup, r.topic, r.Stderr)
-		defer func() { err = cmp.Or(err, r.selector.checkApplied()) }()
+		r.selector = newRecordSelector(r.filter, registry, r.topic, r.Stderr)
+		defer func() { err = cmp.Or(err, r.selector.checkApplied(cmd.Context(), !r.isCutShort)) }()
 	}
 
 	if r.shouldDecode {
@@ -222,9 +224,12 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
 	if r.consumerGroup != "" {
 		err = r.readAsConsumerGroupMember(ctx, c, out)
-	} else {
+	} else if err = r.checkFilterAhead(ctx, c); err == nil {
 		err = r.read(ctx, c, out)
 	}
+
+	isStdoutClosed := ctx.Err() != nil && cmd.Context().Err() == nil
+	r.isCutShort = r.isCutShort || isStdoutClosed
 
 	if errors.Is(err, context.Canceled) && (r.follow || cmd.Context().Err() == nil) {
 		err = nil // Not an error: either the user interrupted --follow, or stdout was closed.
@@ -429,6 +434,8 @@ func (r *readOptions) printIfSelected(
 			return remaining, err
 		}
 	}
+
+	r.isCutShort = remaining == 1
 	return remaining - 1, r.writeRecord(out, partition, record)
 }
 

@@ -1,15 +1,19 @@
 package records
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/registry/decoding"
@@ -48,18 +52,53 @@ func (l *lazyRegistry) close() {
 
 // recordSelector applies --filter.
 type recordSelector struct {
-	filter  *recordfilter.Filter
-	decoder *decoding.Decoder
-	topic   string
-	stderr  io.Writer
+	filter   *recordfilter.Filter
+	registry *lazyRegistry
+	decoder  *decoding.Decoder
+	topic    string
+	stderr   io.Writer
 	// skipped counts the records to which the filter does not apply.
 	skipped int64
+	// onlyChecks is true in checkAhead.
+	onlyChecks bool
 }
 
 // newRecordSelector decodes as the console does, so that a filter has the same result in both.
-func newRecordSelector(f *recordfilter.Filter, lookup decoding.Lookup, topic string, stderr io.Writer) *recordSelector {
-	decoder := decoding.New(lookup, cachedSchemasMax)
-	return &recordSelector{filter: f, decoder: decoder, topic: topic, stderr: stderr}
+func newRecordSelector(f *recordfilter.Filter, registry *lazyRegistry, topic string, stderr io.Writer) *recordSelector {
+	decoder := decoding.New(registry.lookup, cachedSchemasMax)
+	return &recordSelector{filter: f, registry: registry, decoder: decoder, topic: topic, stderr: stderr}
+}
+
+// versions implements recordfilter.Versions.
+func (s *recordSelector) versions(ctx context.Context, part string, names []string) iter.Seq2[*jsonshape.Shape, error] {
+	subject := s.topic + "-" + part
+	list := func() (numbers []int, err error) {
+		schemas, err := s.registry.open(ctx)
+		if err == nil {
+			err = schemas.Get(ctx, registryclient.SubjectPath(subject)+"/versions", &numbers)
+		}
+		return numbers, err
+	}
+	parse := func(number int) (schema.Parsed, error) { return s.registry.client.ParsedVersion(ctx, subject, number) }
+	return decoding.VersionShapes(list, parse, names)
+}
+
+// errFilterValid ends the read of checkAhead.
+var errFilterValid = errors.New("the filter is valid")
+
+// checkAhead returns the filter's error before the command acts on a record. read must pass the command's
+// range to the given selector, which selects no record, and ends the read once the filter is known to be valid.
+func (s *recordSelector) checkAhead(ctx context.Context, read func(*recordSelector) error) error {
+	if s.filter.IsValid() {
+		return nil
+	}
+
+	checker := *s
+	checker.onlyChecks = true
+	if err := read(&checker); err != nil && !errors.Is(err, errFilterValid) {
+		return err
+	}
+	return s.filter.Check(ctx, s.versions, true)
 }
 
 // selects returns an error only if the command must end.
@@ -67,36 +106,65 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	input := recordfilter.Record{Record: *r, Partition: partition, Offset: r.Offset}
 	var keyErr, valueErr error
 	if s.filter.UsesKey() {
-		input.DecodedKey, keyErr = s.decoder.DecodeValues(ctx, decoding.KeyOf(s.topic, r.Key, r.Headers), s.filter)
+		key := decoding.KeyOf(s.topic, r.Key, r.Headers)
+		input.DecodedKey, input.KeyShape, keyErr = s.decoder.DecodeValues(ctx, key, s.filter)
 	}
 	if s.filter.UsesValue() {
 		value := decoding.ValueOf(s.topic, r.Value, r.Headers)
-		input.DecodedValue, valueErr = s.decoder.DecodeValues(ctx, value, s.filter)
+		input.DecodedValue, input.ValueShape, valueErr = s.decoder.DecodeValues(ctx, value, s.filter)
 	}
 
 	isMatch, err := s.filter.Match(ctx, &input)
-	hasLookupFailed := decoding.MayHideValue(errors.Join(keyErr, valueErr))
-	if !hasLookupFailed && (isMatch || cmp.Or(keyErr, valueErr, err) == nil) {
-		return isMatch, nil
-	}
-
-	isFatal := hasLookupFailed || errors.Is(err, recordfilter.ErrTooSlow) || ctx.Err() != nil
-	err = fmt.Errorf("partition %d, offset %d: %w", partition, r.Offset, cmp.Or(keyErr, valueErr, err))
-	if isFatal {
+	if err := s.filter.Check(ctx, s.versions, false); err != nil {
 		return false, err
 	}
 
+	isFatal := decoding.MayHideValue(errors.Join(keyErr, valueErr)) || errors.Is(err, recordfilter.ErrTooSlow) ||
+		err != nil && ctx.Err() != nil
+	err = cmp.Or(keyErr, valueErr, err)
+	switch {
+	case isFatal:
+		return false, fmt.Errorf("partition %d, offset %d: %w", partition, r.Offset, err)
+	case s.onlyChecks && s.filter.IsValid():
+		return false, errFilterValid
+	case s.onlyChecks:
+		return false, nil
+	case isMatch || err == nil:
+		return isMatch, nil
+	}
+
 	if s.skipped++; s.skipped == 1 {
-		fmt.Fprintf(s.stderr, "mrctl: warning: the filter does not apply to %v\n", err)
+		fmt.Fprintf(s.stderr, "mrctl: warning: the filter does not apply to partition %d, offset %d: %v\n",
+			partition, r.Offset, err)
 	}
 	return false, nil
 }
 
-// checkApplied returns an error if the result may lack records that the user meant to select.
-func (s *recordSelector) checkApplied() error {
-	if err := s.filter.CheckTypes(); err != nil || s.skipped == 0 {
+// checkApplied returns an error if the result may lack records that the user meant to select. isComplete is
+// false if the command has stopped before the end of its range.
+func (s *recordSelector) checkApplied(ctx context.Context, isComplete bool) error {
+	if err := s.filter.Check(ctx, s.versions, isComplete); err != nil || s.skipped == 0 {
 		return err
 	}
 	return fmt.Errorf("the filter did not apply to %s; to skip records that are plain text or lack the "+
 		"structure, put ? after the field, as in .value.status?", units.FormatCount(s.skipped, "record"))
+}
+
+// checkFilterAhead checks the filter of --follow against the existing records, because that read has no end.
+func (r *readOptions) checkFilterAhead(ctx context.Context, c *client.Client) error {
+	if r.selector == nil || !r.follow || r.from.Kind == position.End {
+		return nil
+	}
+
+	err := r.selector.checkAhead(ctx, func(checker *recordSelector) error {
+		pass := *r
+		pass.selector, pass.follow, pass.readConfig.Follow = checker, false, false
+		return pass.read(ctx, c, bufio.NewWriter(io.Discard))
+	})
+	if errors.Is(err, client.OffsetOutOfRange) {
+		return nil // --follow waits for a future offset, and reports a deleted one itself
+	}
+
+	r.isCutShort = err != nil
+	return err
 }

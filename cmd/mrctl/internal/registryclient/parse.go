@@ -27,6 +27,12 @@ func (c *Client) Parsed(ctx context.Context, ref decoding.SchemaRef) (schema.Par
 	return parsed, err
 }
 
+// ParsedVersion is like Parsed for a version of a subject.
+func (c *Client) ParsedVersion(ctx context.Context, subject string, number int) (schema.Parsed, error) {
+	parsed, _, err := c.parse(ctx, VersionPath(subject, number)+"?deleted=true")
+	return parsed, err
+}
+
 // CountsMapEntries reports whether a registry numbers the messages of a version's Protobuf text as
 // protoc does. It is false for a schema that cannot be parsed.
 func (c *Client) CountsMapEntries(ctx context.Context, subject string, number int) (bool, error) {

@@ -140,9 +140,6 @@ func (d *decoder) decode(n *node, depth int) {
 	case "fixed":
 		d.writeBytes(n, d.readBytes(n.size))
 	case "enum":
-		if d.reader != nil {
-			d.reader.NoteEnum(d.field, n.hasSymbol)
-		}
 		d.Quote(readChoice(d, n.symbols))
 	case "union":
 		d.decodeUnion(n, depth)

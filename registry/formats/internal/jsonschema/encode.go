@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/language"
 	"golang.org/x/text/message"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -24,6 +25,8 @@ const (
 )
 
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.Decode(payload) }
+
+func (p *parsed) Shape([]string) *jsonshape.Shape { return nil }
 
 func (p *parsed) DecodeValues(payload []byte, _ schema.Reader) ([]byte, error) {
 	return p.Decode(payload)

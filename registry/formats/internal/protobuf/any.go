@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/multiraftd/multiraftd/internal/jsonshape"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 )
 
@@ -15,6 +16,7 @@ import (
 const (
 	anyURLField   = 1
 	anyValueField = 2
+	anyURLName    = "type_url"
 )
 
 // packedValueKey holds a packed message whose JSON form is not an object of its fields.
@@ -62,6 +64,10 @@ func (d *decoder) writeAny(fields fieldValues, depth int) bool {
 	d.Raw("{")
 	d.Key(typeKey)
 	d.Quote(url)
+	if d.reader != nil && (isAny(packed) || packed.Fields().ByName(anyURLName) == nil) {
+		d.Key(anyURLName)
+		d.Quote(url)
+	}
 	if hasOwnJSONForm(packed) || isAny(packed) {
 		d.Key(packedValueKey)
 		d.writeMessage(packed, parts, depth+1)
@@ -70,6 +76,18 @@ func (d *decoder) writeAny(fields fieldValues, depth int) bool {
 	}
 	d.Raw("}")
 	return true
+}
+
+// markOpaque gives a filter the type of an Any that writeAny has refused, and keeps the filter from taking the
+// fields of the packed message as missing.
+func (d *decoder) markOpaque(fields fieldValues) {
+	url := string(lastValue(fields[anyURLField]).data)
+	d.Key(typeKey)
+	d.Quote(url)
+	if url != "" {
+		d.Key(jsonshape.UnknownTypeKey)
+		d.Quote(url)
+	}
 }
 
 // encodeAny is the inverse of writeAny. v must have the member typeKey.

@@ -180,6 +180,9 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		d.Key(typeKey)
 		d.Quote(d.typeName)
 	}
+	if d.reader != nil && isAny(message) {
+		d.markOpaque(fields)
+	}
 	d.writeFields(message, fields, depth)
 	d.Raw("}")
 }
@@ -270,10 +273,6 @@ func (d *decoder) writeValue(field protoreflect.FieldDescriptor, occurrences []w
 	case protoreflect.DoubleKind:
 		d.Float(math.Float64frombits(value.bits), 64)
 	case protoreflect.EnumKind:
-		if name := string(field.Name()); d.reader != nil && d.reader.MayRead(name) {
-			d.reader.NoteEnum(name, func(text string) bool { return findEnumValue(field.Enum(), text) != nil })
-		}
-
 		if symbol := field.Enum().Values().ByNumber(protoreflect.EnumNumber(value.bits)); symbol != nil {
 			d.Quote(unescape(string(symbol.Name())))
 			return
