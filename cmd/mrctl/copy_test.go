@@ -169,7 +169,7 @@ func TestCopyIntoSourceEnds(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCopyCluster(t, 10)
-		r := c.run(nil, "copy", "src", "src", "--rate", "5")
+		r := c.run(nil, "copy", "src", "src", "--rate", "5", "--same-partition=false")
 		if got := strings.Count(c.mustRun("", "consume", "src"), "\n"); r.exitCode != cli.ExitOK || got != 40 {
 			t.Errorf("mrctl copy = %+v and left %d records, want success and 40", r, got)
 		}
@@ -177,6 +177,19 @@ func TestCopyIntoSourceEnds(t *testing.T) {
 			t.Errorf("mrctl copy printed %q, want progress", r.stderr)
 		}
 	})
+}
+
+func TestCopyWithinTopicKeepsPartitions(t *testing.T) {
+	t.Parallel()
+	c := startCopyCluster(t, 0)
+	for p := range 2 {
+		c.store("src", p, client.Record{Key: []byte("same key"), Value: []byte(strconv.Itoa(p))})
+	}
+
+	c.mustRun("", "copy", "src", "src")
+	if got, want := collapseSpaces(c.mustRun("", "consume", "src")), "0 0 1 1"; got != want {
+		t.Errorf("after mrctl copy src src, the partitions have %q, want %q", got, want)
+	}
 }
 
 func TestCopyKeepsKeyOrderWithLostResponses(t *testing.T) {

@@ -41,9 +41,9 @@ records as in "mrctl consume". Only committed records are copied.
 
 mrctl fixes the end offsets first, so TARGET can be SOURCE itself.
 
-A record goes to the partition chosen by the hash of its key (murmur2, as in Kafka's Java
-client), or with --same-partition to the partition that it came from. The records of one
-source partition keep their order in each target partition. Retries create no duplicates.
+Within one topic, and with --same-partition, a record keeps its partition. Otherwise the
+hash of its key chooses one (murmur2, as in Kafka's Java client). The records of one source
+partition keep their order in each target partition. Retries create no duplicates.
 
 The command succeeds only if every selected record has been stored. After Ctrl-C or an
 error, it prints how many records it has copied, and the command that copies the rest.`
@@ -81,7 +81,7 @@ func NewCopyCommand(o *cli.Options) *cobra.Command {
 	f.StringArrayVar(&c.rangeTexts, "offsets", nil, "copy these comma-separated `ranges` of the form "+
 		"PARTITION:FROM-TO, such as 0:120-500,1:0-end; TO is exclusive; can be repeated")
 	f.BoolVar(&c.keepsPartition, "same-partition", false,
-		"send each record to the partition that it came from instead of choosing one by key")
+		"keep each record's partition instead of choosing one by key (the default if TARGET is SOURCE)")
 	f.BoolVar(&c.isDryRun, "dry-run", false, "read and count the records, but store none")
 	f.Float64Var(&c.recordsPerSecond, "rate", 0, "copy at most this many records per second; 0 means no limit")
 	bindCompressFlag(f, &c.compressionName)
@@ -94,6 +94,11 @@ var rangeFlags = []string{"partition", "from", "to"}
 func (c *copyOptions) validate(f *pflag.FlagSet) (err error) {
 	if err := c.selection.parse(f); err != nil {
 		return err
+	}
+
+	// The producers may use another hash, so that a key's records would end up in two partitions.
+	if !f.Changed("same-partition") {
+		c.keepsPartition = c.topic == c.target
 	}
 
 	switch {
