@@ -138,10 +138,9 @@ func TestCopyFailsIfFilterDoesNotApply(t *testing.T) {
 	c := startCopyCluster(t, 1)
 	c.store("src", 0, client.Record{Value: []byte(`{"customer":18}`)})
 
-	r := c.run(nil, "copy", "src", "dst", "--filter", ".value.customer != 17", "-o", "json")
-	if out := parseCopyOutput(t, r); r.exitCode != 1 || out.Complete || out.Copied != 1 ||
-		!strings.Contains(r.stderr, "did not apply to 2 records") {
-		t.Errorf("mrctl copy of plain text with a filter on a field = %+v, want an incomplete copy of 1 record", r)
+	r := c.run(nil, "copy", "src", "dst", "--filter", ".value.customer != 17")
+	if r.exitCode != 1 || c.mustRun("", "consume", "dst") != "" || !strings.Contains(r.stderr, "not apply to 2 records") {
+		t.Errorf("mrctl copy of plain text with a filter on a field = %+v, want a failure without a copy", r)
 	}
 }
 

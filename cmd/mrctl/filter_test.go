@@ -30,6 +30,10 @@ func TestConsumeFiltersRecords(t *testing.T) {
 	}{
 		{`.value.at | startswith("00:00:02")`, "", 1, "1\n3\n", "did not apply to 2 records"},
 		{`.value.at? | startswith("00:00:02")`, "", 0, "1\n3\n", ""},
+		{`(.value | type) == "object" and (.value.at | startswith("00:00:02"))`, "", 0, "1\n3\n", ""},
+		{`.headers.h | test("v")`, "", 0, "2\n3\n4\n", ""},
+		{`.headers.h | startswith("v")`, "", 0, "2\n3\n4\n", ""},
+		{`.headers.none[] == 1`, "", 0, "", ""},
 		{`.headers.h == "v"`, "--max 2", 0, "2\n3\n", ""},
 		{`.key == "b"`, "--max 1 --follow", 0, "2\n", ""},
 		{`.key == 1`, "", 1, "", "comparison .key == 1 fits no record"},
@@ -49,6 +53,24 @@ func TestConsumeFiltersRecords(t *testing.T) {
 			t.Errorf("mrctl %q = %+v, want %+v", args, r, test)
 		}
 	}
+}
+
+func TestFilterFindsRecordsOfAnotherSchema(t *testing.T) {
+	f := startSchemaFixture(t)
+	f.runAs("", "", "", "topic", "create", "t", "--partitions", "1")
+	f.runAs("", "", "", "topic", "create", "copy", "--partitions", "1")
+	f.want("schema register t-value "+f.writeFile("p.avsc", paymentSchema), 0, "ID 1")
+	f.wantAppend("--encode", `{"at":1000}`, 0, "")
+
+	// The key is a 64-bit number whose first bytes look like the schema ID 9.
+	f.runAs("", "", "\x00\x00\x00\x00\x09\x01\x02\x03={\"legacy\":1}\n", "produce", "t", "--key-separator", "=",
+		"--input", "bytes")
+
+	f.want("consume t --filter .value.legacy==1", 0, `{"legacy":1}`)
+	f.want("copy t copy --filter .value.legacy==1", 0, "copied 1 record")
+	f.want("consume t --filter .value.lgeacy==1", 1, `field "lgeacy" fits no record`)
+	f.want(`consume t --filter ..=="none"`, 0, "")
+	f.want("consume t --decode -o json", 0, "legacy")
 }
 
 func TestSchemaValidationMessages(t *testing.T) {

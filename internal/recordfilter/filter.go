@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,9 @@ const (
 // ErrTooSlow means that a filter needs too much time for one record. The caller should stop, because
 // the next record would take as long.
 var ErrTooSlow = fmt.Errorf("the filter needs more than %v for one record", recordTimeMax)
+
+// ErrNull means that a filter has applied a function or [] to null, such as a missing field or a tombstone.
+var ErrNull = errors.New("a tested value is missing")
 
 // Filter is a compiled condition. It remembers how the records fit it, so each read needs its own Filter.
 // Match is safe for concurrent use.
@@ -67,6 +71,8 @@ func (f *Filter) Match(ctx context.Context, r *Record) (bool, error) {
 			return false, ctx.Err()
 		case isError && limited.Err() != nil:
 			return false, ErrTooSlow
+		case isError && strings.HasSuffix(err.Error(), ": null"): // gojq does not export its error types
+			return false, fmt.Errorf("%w: %s", ErrNull, usertext.Printable(fmt.Sprintf("%.*s", errorRunesMax, err)))
 		case isError:
 			return false, errors.New(usertext.Printable(fmt.Sprintf("%.*s", errorRunesMax, err)))
 		case result != nil && result != false:

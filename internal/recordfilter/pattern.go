@@ -55,6 +55,8 @@ func (p *patterns) test(input any, arguments []any) any {
 	index, _ := arguments[0].(int)
 	text, ok := input.(string)
 	switch {
+	case input == nil:
+		return errors.New("test cannot be applied to: null") // gojq's wording; see ErrNull
 	case !ok:
 		return errors.New("test applies only to text")
 	case len(text)*p.all[index].instructions > patternStepsMax:

@@ -85,18 +85,19 @@ func (j *copyJob) run(ctx context.Context, c *client.Client) (copyResult, error)
 	return j.result(), cmp.Or(j.appendErr, err)
 }
 
-// checkFilterAhead keeps a copy with an invalid filter from storing records.
+// checkFilterAhead applies the filter to all records first, so that a copy stores nothing unless its filter
+// decides each of them.
 func (j *copyJob) checkFilterAhead(ctx context.Context, c *client.Client) error {
 	if j.options.isDryRun {
 		return nil
 	}
 
-	return j.selector.checkAhead(ctx, func(checker *recordSelector) error {
-		options := *j.options
-		options.isDryRun = true
-		_, err := (&copyJob{options: &options, plan: j.plan, selector: checker}).run(ctx, c)
+	options := *j.options
+	options.isDryRun = true
+	if _, err := (&copyJob{options: &options, plan: j.plan, selector: j.selector}).run(ctx, c); err != nil {
 		return err
-	})
+	}
+	return j.selector.checkApplied(ctx, true)
 }
 
 func (j *copyJob) copyRanges(ctx context.Context, c *client.Client) (err error) {

@@ -11,9 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/recordtext"
-	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -26,10 +24,8 @@ const (
 
 // decodingPrinter prints records for "mrctl consume --decode".
 type decodingPrinter struct {
-	decoder *decoding.Decoder
-	schemas *registryclient.Client
-	// hasSchema caches, by "key" or "value", whether the topic has that subject.
-	hasSchema  map[string]bool
+	decoder    *decoding.Decoder
+	registry   *lazyRegistry
 	topic      string
 	format     string // the value of --print
 	printPlain recordPrintFunc
@@ -67,6 +63,8 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 			// Ending the command keeps a consumer group from committing the record.
 			return fmt.Errorf("partition %d, offset %d: %w; to print the bytes, omit --decode",
 				partition, r.Offset, err)
+		case err != nil && field.name == "key" && !p.expectsSchema(ctx, field.name):
+			// A binary key, such as a 64-bit number, can look as if it had a schema ID.
 		case err != nil:
 			p.undecoded++
 			p.warn(fmt.Errorf("partition %d, offset %d: the %s is printed as bytes: %w",
@@ -99,19 +97,13 @@ func (p *decodingPrinter) checkDecoded() error {
 	return fmt.Errorf("cannot decode %d of the keys and values, which were printed as bytes", p.undecoded)
 }
 
-// expectsSchema reports whether the topic has a subject for the part. It asks the registry only once.
+// expectsSchema reports whether the topic has a subject for the part, which is "key" or "value".
 func (p *decodingPrinter) expectsSchema(ctx context.Context, part string) bool {
-	if exists, ok := p.hasSchema[part]; ok {
-		return exists
-	}
-
-	err := p.schemas.Get(ctx, registryclient.SubjectPath(p.topic+"-"+part)+"/versions", nil)
-	if err != nil && !registry.IsNotFound(err) && ctx.Err() == nil {
+	exists, err := p.registry.hasSubject(ctx, p.topic+"-"+part)
+	if err != nil && ctx.Err() == nil {
 		p.warn(fmt.Errorf("cannot check whether the topic's %ss have a schema: %w", part, err))
 	}
-
-	p.hasSchema[part] = err == nil
-	return err == nil
+	return exists
 }
 
 func (p *decodingPrinter) warn(err error) {

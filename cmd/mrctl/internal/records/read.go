@@ -182,6 +182,7 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 
 	if r.filter != nil {
 		r.selector = newRecordSelector(r.filter, registry, r.topic, r.Stderr)
+		r.selector.ignoresNull = true
 		defer func() { err = cmp.Or(err, r.selector.checkApplied(cmd.Context(), !r.isCutShort)) }()
 	}
 
@@ -198,8 +199,7 @@ func (r *readOptions) run(cmd *cobra.Command) (err error) {
 
 		printer := &decodingPrinter{
 			decoder:    decoding.New(lookup, cachedSchemasMax),
-			schemas:    schemas,
-			hasSchema:  map[string]bool{},
+			registry:   registry,
 			topic:      r.topic,
 			format:     r.printFormat,
 			printPlain: r.writeRecord,

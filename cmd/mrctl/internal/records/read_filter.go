@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -27,6 +28,8 @@ type lazyRegistry struct {
 	url     string
 	client  *registryclient.Client
 	err     error
+	// subjectExists caches the results of hasSubject.
+	subjectExists map[string]bool
 }
 
 func (l *lazyRegistry) open(ctx context.Context) (*registryclient.Client, error) {
@@ -42,6 +45,27 @@ func (l *lazyRegistry) lookup(ctx context.Context, ref decoding.SchemaRef) (sche
 		return nil, err
 	}
 	return schemas.Parsed(ctx, ref)
+}
+
+// hasSubject asks the registry only once for each subject. After an error, the subject counts as missing.
+func (l *lazyRegistry) hasSubject(ctx context.Context, subject string) (bool, error) {
+	if exists, ok := l.subjectExists[subject]; ok {
+		return exists, nil
+	}
+
+	schemas, err := l.open(ctx)
+	if err == nil {
+		err = schemas.Get(ctx, registryclient.SubjectPath(subject)+"/versions", nil)
+	}
+
+	if l.subjectExists == nil {
+		l.subjectExists = map[string]bool{}
+	}
+	l.subjectExists[subject] = err == nil
+	if registry.IsNotFound(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 func (l *lazyRegistry) close() {
@@ -61,12 +85,17 @@ type recordSelector struct {
 	skipped int64
 	// onlyChecks is true in checkAhead.
 	onlyChecks bool
+	// ignoresNull is true if a record that lacks a tested field, such as a tombstone, is simply no match.
+	ignoresNull bool
+	// onMismatch, if not nil, decides what happens when the topic's subject refutes the filter before the
+	// end of the range. Records of another schema can still fit.
+	onMismatch func(error) error
 }
 
 // newRecordSelector decodes as the console does, so that a filter has the same result in both.
-func newRecordSelector(f *recordfilter.Filter, registry *lazyRegistry, topic string, stderr io.Writer) *recordSelector {
-	decoder := decoding.New(registry.lookup, cachedSchemasMax)
-	return &recordSelector{filter: f, registry: registry, decoder: decoder, topic: topic, stderr: stderr}
+func newRecordSelector(f *recordfilter.Filter, schemas *lazyRegistry, topic string, stderr io.Writer) *recordSelector {
+	decoder := decoding.New(schemas.lookup, cachedSchemasMax)
+	return &recordSelector{filter: f, registry: schemas, decoder: decoder, topic: topic, stderr: stderr}
 }
 
 // versions implements recordfilter.Versions.
@@ -94,7 +123,7 @@ func (s *recordSelector) checkAhead(ctx context.Context, read func(*recordSelect
 	}
 
 	checker := *s
-	checker.onlyChecks = true
+	checker.onlyChecks, checker.onMismatch = true, nil
 	if err := read(&checker); err != nil && !errors.Is(err, errFilterValid) {
 		return err
 	}
@@ -108,6 +137,12 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	if s.filter.UsesKey() {
 		key := decoding.KeyOf(s.topic, r.Key, r.Headers)
 		input.DecodedKey, input.KeyShape, keyErr = s.decoder.DecodeValues(ctx, key, s.filter)
+		if keyErr != nil && !decoding.MayHideValue(keyErr) {
+			// A binary key, such as a 64-bit number, can look as if it had a schema ID.
+			if expectsSchema, err := s.registry.hasSubject(ctx, s.topic+"-key"); !expectsSchema {
+				keyErr = err
+			}
+		}
 	}
 	if s.filter.UsesValue() {
 		value := decoding.ValueOf(s.topic, r.Value, r.Headers)
@@ -115,8 +150,13 @@ func (s *recordSelector) selects(ctx context.Context, partition uint32, r *clien
 	}
 
 	isMatch, err := s.filter.Match(ctx, &input)
-	if err := s.filter.Check(ctx, s.versions, false); err != nil {
-		return false, err
+	if s.ignoresNull && errors.Is(err, recordfilter.ErrNull) {
+		err = nil
+	}
+	if mismatch := s.filter.Check(ctx, s.versions, false); mismatch != nil && s.onMismatch != nil {
+		if err := s.onMismatch(mismatch); err != nil {
+			return false, err
+		}
 	}
 
 	isFatal := decoding.MayHideValue(errors.Join(keyErr, valueErr)) || errors.Is(err, recordfilter.ErrTooSlow) ||
@@ -146,25 +186,38 @@ func (s *recordSelector) checkApplied(ctx context.Context, isComplete bool) erro
 	if err := s.filter.Check(ctx, s.versions, isComplete); err != nil || s.skipped == 0 {
 		return err
 	}
-	return fmt.Errorf("the filter did not apply to %s; to skip records that are plain text or lack the "+
-		"structure, put ? after the field, as in .value.status?", units.FormatCount(s.skipped, "record"))
+	return fmt.Errorf("the filter did not apply to %s; make it decide them, such as with "+
+		`(.value | type) == "object" and CONDITION`, units.FormatCount(s.skipped, "record"))
 }
 
-// checkFilterAhead checks the filter of --follow against the existing records, because that read has no end.
+// checkFilterAhead keeps an invalid filter from printing records. It checks the filter of --follow now,
+// because that read has no end, and that of another read once a record raises a doubt.
 func (r *readOptions) checkFilterAhead(ctx context.Context, c *client.Client) error {
-	if r.selector == nil || !r.follow || r.from.Kind == position.End {
+	switch {
+	case r.selector == nil:
+		return nil
+	case !r.follow:
+		unread := *r
+		r.selector.onMismatch = func(error) error { return unread.checkFilterOnRange(ctx, c) }
+		return nil
+	case r.from.Kind == position.End:
+		r.selector.onMismatch = func(err error) error { return err }
 		return nil
 	}
 
-	err := r.selector.checkAhead(ctx, func(checker *recordSelector) error {
-		pass := *r
-		pass.selector, pass.follow, pass.readConfig.Follow = checker, false, false
-		return pass.read(ctx, c, bufio.NewWriter(io.Discard))
-	})
+	err := r.checkFilterOnRange(ctx, c)
 	if errors.Is(err, client.OffsetOutOfRange) {
 		return nil // --follow waits for a future offset, and reports a deleted one itself
 	}
 
 	r.isCutShort = err != nil
 	return err
+}
+
+func (r *readOptions) checkFilterOnRange(ctx context.Context, c *client.Client) error {
+	return r.selector.checkAhead(ctx, func(checker *recordSelector) error {
+		pass := *r
+		pass.selector, pass.follow, pass.readConfig.Follow = checker, false, false
+		return pass.read(ctx, c, bufio.NewWriter(io.Discard))
+	})
 }

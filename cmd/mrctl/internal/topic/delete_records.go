@@ -67,6 +67,6 @@ func (r *deleteRecordsResult) run(o *cli.Options, cmd *cobra.Command) error {
 		return err
 	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), r, func(w io.Writer) {
-		fmt.Fprintf(w, "Topic %s partition %d has no records before offset %d.\n", r.Topic, r.Partition, r.Before)
+		fmt.Fprintf(w, "Topic %s partition %d now starts at offset %d or later.\n", r.Topic, r.Partition, r.Before)
 	})
 }
