@@ -215,7 +215,7 @@ document.addEventListener("submit", (e) => {
 // its old ID with the old result, even if the change has been undone since.
 addEventListener("pageshow", () => {
   for (const form of submittedAt.keys()) {
-    form.reset();
+    HTMLFormElement.prototype.reset.call(form); // a field named "reset" hides the method
     form.form_id.value = crypto.getRandomValues(new Uint32Array(4)).join("-");
   }
   submittedAt.clear();
