@@ -229,7 +229,7 @@ func (c *checker) checkQueues(queues []source.Queue, topics clusters.Filter) {
 			// The inspection covers mirrored topics.
 			isMirror := func(t *multiraftv1.MirroredTopic) bool { return t.GetName() == name }
 			if topics.Matches(name) && !slices.ContainsFunc(c.mirrors.GetTopics(), isMirror) {
-				c.result.addRisks(clusters.RisksOfDeadRecords(q, name))
+				c.result.addRisks(clusters.RisksOfDeadRecords([]*clusters.QueuePair{{Queue: q}}, name))
 			}
 		}
 	}

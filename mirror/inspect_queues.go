@@ -29,9 +29,7 @@ func (in *inspector) inspectQueues(ctx context.Context, r *inspection) {
 
 	for _, t := range r.following() {
 		t.Queues = clusters.ObserveQueues(r.queues, t.MirroredTopic)
-		for _, q := range r.queues {
-			t.Errors = append(t.Errors, clusters.RisksOfDeadRecords(q.Queue, t.GetName())...)
-		}
+		t.DeadRecords = clusters.RisksOfDeadRecords(r.queues, t.GetName())
 		if err != nil {
 			t.Errors = append(t.Errors, clusters.RiskOfError("the queues cannot be read", t.GetName(), err))
 		}

@@ -327,3 +327,17 @@ func TestQueueDeadRecordsAreListedByForce(t *testing.T) {
 		wantText(t, s.force().Obstacles, deadRecordsObstacle)
 	})
 }
+
+func TestQueueDeadRecordsHideNoLag(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.rejectFirstJob()
+		s.here.awaitStart(2)
+		s.stop()
+		s.old.Produce("orders", "uncopied")
+
+		result, err := ForcePromoteWithSource(s.t.Context(), s.here.withSource(s.old), s.cfg)
+		testkit.Must(s.t, err)
+		wantText(s.t, result.Obstacles, deadRecordsObstacle)
+		wantText(s.t, result.Obstacles, "orders lacks records")
+	})
+}

@@ -48,6 +48,7 @@ func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
 		a.assessSettings(o)
 		a.assessGroups(o)
 		a.risks = append(a.risks, AssessQueues(a.name, o.Queues)...)
+		a.risks = append(a.risks, o.DeadRecords...)
 	}
 
 	for i := range a.risks {

@@ -7,6 +7,9 @@ type Observation struct {
 	ChecksPromoted bool
 	// Errors holds the operations on the topic that have failed.
 	Errors Risks
+	// DeadRecords holds the obstacle of queues that would lose dead records. Unlike Errors, it does not
+	// explain a lag or a missing fact, so it hides no other risk.
+	DeadRecords Risks
 	// Partitions has one element for each partition of the source topic.
 	Partitions []Partition
 	// IsSourceWritten is true if an end offset at the source has changed during the observation.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -229,17 +230,30 @@ func ObserveQueues(pairs []*QueuePair, t *multiraftv1.MirroredTopic) (queues []s
 	return queues
 }
 
-// RisksOfDeadRecords returns an obstacle if a queue of the source keeps dead records of a topic that its copy
-// would count as finished. Starting the copy at the first of them would repeat every job since then.
-func RisksOfDeadRecords(q source.Queue, topic string) safety.Risks {
-	if !slices.Contains(q.WithDeadRecords, topic) {
+// RisksOfDeadRecords returns an obstacle if queues of the source keep dead records of a topic that their copies
+// would count as finished. Starting a copy at the first of them would repeat every job since then.
+//
+// All queues share one obstacle, because a copier's report holds only a few risks per topic.
+func RisksOfDeadRecords(queues []*QueuePair, topic string) safety.Risks {
+	var names []string
+	for _, q := range queues {
+		if slices.Contains(q.WithDeadRecords, topic) {
+			names = append(names, usertext.Word(q.Name))
+		}
+	}
+	if len(names) == 0 {
 		return nil
 	}
 
-	name := usertext.Word(q.Name)
+	what := fmt.Sprintf("queue %s would lose its dead records in topic %s", names[0], topic)
+	if len(names) > 1 {
+		what = fmt.Sprintf("%d queues would lose their dead records in topic %s: %s",
+			len(names), topic, strings.Join(names, ", "))
+	}
+
 	return safety.Risks{{
 		Severity: safety.Blocker,
-		What:     fmt.Sprintf("queue %s would lose its dead records in topic %s", name, topic),
+		What:     what,
 		Why:      "the source keeps them below the queue's start offset, and only that offset is copied",
 		Try: "at the source, stop the workers and run mrctl queue retry, or give the queue a dead-letter topic and " +
 			"mirror that too. To discard the records, run mrctl queue reset there with each partition's start offset",

@@ -87,7 +87,7 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 	}
 	o.Errors = append(o.Errors, partitionRisks(name, statuses)...)
 	o.Errors = append(o.Errors, tombstoneRisks(name, statuses)...)
-	o.Errors = append(o.Errors, result.deadRecords[name]...)
+	o.DeadRecords = result.deadRecords[name]
 
 	for _, s := range statuses {
 		o.Partitions = append(o.Partitions, s.observe())

@@ -37,8 +37,7 @@ func (c *copier) copyQueues(ctx context.Context, atSource []source.Queue, reache
 	c.last.failedQueues, c.last.deadRecords = nil, map[string]safety.Risks{}
 	for _, p := range pairs {
 		for _, topic := range p.WithDeadRecords {
-			risks := clusters.RisksOfDeadRecords(p.Queue, topic)
-			c.last.deadRecords[topic] = append(c.last.deadRecords[topic], risks...)
+			c.last.deadRecords[topic] = clusters.RisksOfDeadRecords(pairs, topic)
 		}
 		if p.Failure != nil {
 			c.last.failedQueues = append(c.last.failedQueues, queueResult{p, previous[p.Name].after(p.Failure)})
