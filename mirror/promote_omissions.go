@@ -111,6 +111,7 @@ func reportedRisks(
 	hasOffsets := true
 	for _, t := range topics {
 		risks = append(risks, safety.Assess(t, nil)...)
+		risks = append(risks, safety.OutdatedRisks(t)...)
 		report := t.GetReport()
 		offsetsAge = max(offsetsAge, time.Duration(report.GetOffsetsAgeMs()+t.GetReportAgeMs())*time.Millisecond)
 		hasOffsets = hasOffsets && report != nil && report.OffsetsAgeMs != nil
@@ -121,6 +122,7 @@ func reportedRisks(
 			"the source was not read, and the copied committed offsets are %v old", offsetsAge.Round(time.Second)))
 	} else {
 		add("consumer groups and queues may have old offsets or none", "no copier has reported that it has copied them")
+		add("queues may lose dead records", "no copier has reported whether the source has any")
 	}
 
 	// The reports do not show which topics a consumer group reads.

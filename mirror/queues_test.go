@@ -324,8 +324,18 @@ func TestQueueDeadRecordsAreListedByForce(t *testing.T) {
 		old.Nodes.Stop(1)
 		s.stop()
 		s.wait(5 * time.Second)
+		preview, err := ForcePromote(t.Context(), here.Client, PromoteConfig{DryRun: true})
+		testkit.Must(t, err)
+		wantText(t, preview.Obstacles, deadRecordsObstacle)
+
+		s.wait(2 * time.Minute) // the report is now too old for the health check
 		wantText(t, s.force().Obstacles, deadRecordsObstacle)
 	})
+}
+
+func TestQueueDeadRecordsUnknownWithoutReport(t *testing.T) {
+	topics := []*multiraftv1.MirroredTopic{{Name: "orders"}}
+	wantText(t, reportedRisks(topics, nil, true, nil), "queues may lose dead records")
 }
 
 func TestQueueDeadRecordsHideNoLag(t *testing.T) {

@@ -136,19 +136,37 @@ func (a *assessment) riskOfFault(f *multiraftv1.MirrorFault) Risk {
 	}
 }
 
+// OutdatedRisks returns the risks in a report that is too old for Assess. A forced promotion without
+// the source has no newer information about what it gives up.
+func OutdatedRisks(t *multiraftv1.MirroredTopic) Risks {
+	if t.GetReportAgeMs() < reportTimeoutMillis {
+		return nil
+	}
+	return risksInReport(t)
+}
+
+func risksInReport(t *multiraftv1.MirroredTopic) (risks Risks) {
+	for _, p := range t.GetReport().GetProblems() {
+		risks = append(risks, RiskOf(Failure, p))
+	}
+	for _, r := range t.GetReport().GetRisks() {
+		severity := Pending
+		if r.GetNeedsOperator() {
+			severity = Blocker
+		}
+		risks = append(risks, RiskOf(severity, r.GetReason()))
+	}
+
+	for i := range risks {
+		risks[i].Topic = t.GetName()
+	}
+	return risks
+}
+
 func (a *assessment) assessReport() {
-	age, report := a.topic.GetReportAgeMs(), a.topic.GetReport()
+	age := a.topic.GetReportAgeMs()
 	if age < reportTimeoutMillis {
-		for _, p := range report.GetProblems() {
-			a.risks = append(a.risks, RiskOf(Failure, p))
-		}
-		for _, r := range report.GetRisks() {
-			severity := Pending
-			if r.GetNeedsOperator() {
-				severity = Blocker
-			}
-			a.risks = append(a.risks, RiskOf(severity, r.GetReason()))
-		}
+		a.risks = append(a.risks, risksInReport(a.topic)...)
 	}
 
 	silence := fmt.Sprintf("no copier has sent a report for %d s", age/1000)
