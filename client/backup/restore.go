@@ -26,7 +26,8 @@ type RestoreOptions struct {
 	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
 	// Until limits the restore to records that the cluster stored before this time. The zero value
-	// restores the latest backup in full. See also [ErrTooEarly] and [ErrCompacted].
+	// restores the latest backup in full. The end time of a restore point selects all records and the
+	// committed offsets of that point. See also [ErrTooEarly] and [ErrCompacted].
 	Until time.Time
 	// NoRewind takes the committed offsets from the first backup run after Until, instead of the last one
 	// before it. Consumers then repeat fewer records, but an application can skip input whose output is dropped.

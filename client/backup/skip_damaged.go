@@ -178,7 +178,7 @@ func (r *restoreRun) skipDamagedPoints(ctx context.Context) error {
 	m := r.manifest
 	next := len(m.Points)
 	if !r.options.Until.IsZero() {
-		next = m.firstPointFrom(r.options.Until)
+		next = m.firstPointAfter(r.options.Until)
 	}
 
 	for _, step := range []int{1, -1} {
@@ -217,8 +217,8 @@ func (r *restoreRun) selectIntactState(ctx context.Context) error {
 
 	whole := r.manifest
 	err := r.selectStateToRestore(ctx)
-	i := whole.firstPointFrom(r.options.Until)
-	if i == len(whole.Points) || !whole.Points[i].Ended.Equal(r.options.Until) ||
+	i := whole.firstPointAfter(r.options.Until) - 1
+	if i < 0 || !whole.Points[i].Ended.Equal(r.options.Until) ||
 		err != nil && !errors.Is(err, ErrDamaged) {
 		return err
 	}

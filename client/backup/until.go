@@ -34,6 +34,9 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //   - further deny ACLs
 //   - with o.NoRewind, the committed offsets, capped at the end of the restored records
 //
+// If a restore point ended exactly at t, it is the earlier point, and the result has all its records and its
+// committed offsets. Its time is rounded down, so some of those records may have been stored just after t.
+//
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
 func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view *Manifest, notes []string, err error) {
@@ -43,6 +46,10 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		return nil, nil, err
 	}
 
+	isPointTime := before != nil && before.Ended.Equal(t)
+	if after == nil && isPointTime {
+		return before, nil, nil
+	}
 	if after == nil { // the whole backup is older than t
 		return before, []string{
 			fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that "+
@@ -75,7 +82,7 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 			before.Ended.Format(time.RFC3339), compacted))
 	}
 
-	if !o.NoRewind && !o.NoConsumers {
+	if (!o.NoRewind || isPointTime) && !o.NoConsumers {
 		if groups := u.useEarlierOffsets(view, before); len(groups) > 0 {
 			notes = append(notes, "these consumer groups resume at their offsets in the last backup before the "+
 				"requested time, or else at the start: "+formatNames(groups))
@@ -99,24 +106,24 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	return view, notes, nil
 }
 
-// firstPointFrom returns the index of the first restore point that did not end before t, or
+// firstPointAfter returns the index of the first restore point that ended after t, or
 // len(m.Points) if there is none.
-func (m *Manifest) firstPointFrom(t time.Time) int {
-	return sort.Search(len(m.Points), func(i int) bool { return !m.Points[i].Ended.Before(t) })
+func (m *Manifest) firstPointAfter(t time.Time) int {
+	return sort.Search(len(m.Points), func(i int) bool { return m.Points[i].Ended.After(t) })
 }
 
-// readPointsAround returns the state at the last run that ended before t, and at the run after that.
+// readPointsAround returns the state at the last run that ended at or before t, and at the next run.
 // Either is nil if there is no such run.
 func (a *openedBackup) readPointsAround(ctx context.Context, t time.Time) (before, after *Manifest, err error) {
 	m := a.manifest
 	switch {
-	case len(m.Points) == 0 && m.Ended.Before(t):
+	case len(m.Points) == 0 && !m.Ended.After(t):
 		return m, nil, nil
 	case len(m.Points) == 0:
 		return nil, m, nil
 	}
 
-	next := m.firstPointFrom(t)
+	next := m.firstPointAfter(t)
 	if next > 0 {
 		before, err = m.readAt(ctx, a.backupLocation, next-1)
 	}
@@ -260,6 +267,10 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		}
 
 		positions[i] = p.Positions
+		if was, ok := u.partitionAtRestoreTime(todo[i].topic, p, before); ok && (end < was.End || p.Start > was.Start) {
+			*p = was // the committed offsets of that point need all its records
+			return nil
+		}
 		if end < p.Horizon {
 			*p = u.partitionAtEarlierPoint(todo[i].topic, p, before)
 			return nil
@@ -284,6 +295,20 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		job.part.Positions = capCommittedOffsets(positions[i], job.part.End)
 	}
 	return nil
+}
+
+// partitionAtRestoreTime returns partition p as it was at the restore point before, if that point
+// ended exactly at the time being restored.
+func (u *pointInTimeResolver) partitionAtRestoreTime(t *Topic, p *Partition, before *Manifest) (Partition, bool) {
+	if before == nil || !before.Ended.Equal(u.restoreTime) {
+		return Partition{}, false
+	}
+
+	was, ok := before.topicByID(t.ID)
+	if !ok || int(p.Partition) >= len(was.Partitions) {
+		return Partition{}, false
+	}
+	return was.Partitions[p.Partition], true
 }
 
 // partitionAtEarlierPoint returns partition p as it was at the last restore point before the time

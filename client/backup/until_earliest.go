@@ -28,7 +28,7 @@ func (a *openedBackup) checkBackupCoversTime(
 
 	// If a restore point precedes the time being restored, the state of every topic in view is
 	// known. manifestAt has then already dropped the topics that may not have existed yet.
-	hasEarlierPoint := a.oldestRunEnded().Before(cutoff)
+	hasEarlierPoint := !a.oldestRunEnded().After(cutoff)
 	hasKnownTopic := hasEarlierPoint && len(names) == 0
 	emptyTopics := []string(nil)
 

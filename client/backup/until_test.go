@@ -229,3 +229,33 @@ func TestRestoreToTimeIgnoresLaterRuns(t *testing.T) {
 		t.Errorf("Restore() notes = %q, want one about %s", notes, lost)
 	}
 }
+
+// Each point has records from the second in which it ended, because its time is rounded down.
+func TestRestoreToTimeOfPointSelectsIt(t *testing.T) {
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
+	from.cluster.CreateTopic("a", 1)
+	for i := range 3 {
+		from.setLeaderClock(float64(10*i) - 1)
+		from.appendBatches("a", 0, 5)
+		from.setLeaderClock(float64(10 * i))
+		from.appendBatches("a", 0, 5)
+		from.commitOffset("g", "a", 0, int64(10*i+8))
+		from.backupWithRestorePoints(p, 10)
+	}
+	setRestorePointTimes(t, p, 0, 10, 20)
+
+	for i := range 3 {
+		for _, noRewind := range []bool{false, true} {
+			to := newFixture(t)
+			until := baseTime.Add(time.Duration(10*i) * time.Minute)
+			_, err := to.restoreWith(RestoreOptions{Place: p, Until: until, NoRewind: noRewind})
+			to.must(err)
+
+			to.wantCommitted("g", fmt.Sprintf("a/0=%d", 10*i+8))
+			if got, want := len(to.storedRecords("a", 0)), 10*i+10; got != want {
+				t.Errorf("Restore(until point %d) stored %d records, want %d", i, got, want)
+			}
+		}
+	}
+}

@@ -16,7 +16,7 @@ func (u *pointInTimeResolver) addLateRecords(ctx context.Context, partitions []t
 	pending, err := u.filterPartitions(ctx, partitions, u.hasLateRecord)
 
 	m := u.manifest
-	for i := m.firstPointFrom(u.restoreTime) + 1; i < len(m.Points) && len(pending) > 0 && err == nil; i++ {
+	for i := m.firstPointAfter(u.restoreTime) + 1; i < len(m.Points) && len(pending) > 0 && err == nil; i++ {
 		var point *Point
 		point, err = m.readPoint(ctx, u.backupLocation, i)
 		if err != nil {
