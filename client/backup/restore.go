@@ -134,8 +134,12 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	}
 
 	r.warnAboutHoldback(ctx)
+	whole := r.manifest
 	if err := r.selectIntactState(ctx); err != nil {
 		return nil, r.adviseOnDamage(fmt.Errorf("restore: %w", err))
+	}
+	if err := r.checkTopicsInOtherPoints(ctx, whole); err != nil {
+		return nil, fmt.Errorf("restore: %w", err)
 	}
 
 	restored, err := r.run(ctx)

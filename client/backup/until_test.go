@@ -259,3 +259,32 @@ func TestRestoreToTimeOfPointSelectsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreNamesLastPointOfTopic(t *testing.T) {
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
+	from.cluster.CreateTopic("a", 1)
+	from.cluster.CreateTopic("sales", 1)
+	for minute := range 2 {
+		from.setLeaderClock(float64(minute))
+		from.appendBatches("sales", 0, 5)
+		from.backupWithRestorePoints(p, 10)
+	}
+	from.cluster.DeleteTopic("sales")
+	from.backupWithRestorePoints(p, 10)
+	setRestorePointTimes(t, p, 0, 1, 2)
+
+	to := newFixture(t)
+	o := RestoreOptions{Place: p, Topics: []string{"sales"}}
+	_, err := to.restoreWith(o)
+	if want := "--until 2024-12-24T09:01:00Z"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Fatalf("Restore(deleted topic) = %v, want an error with %q", err, want)
+	}
+
+	o.Until = baseTime.Add(time.Minute)
+	_, err = to.restoreWith(o)
+	to.must(err)
+	if n := len(to.storedRecords("sales", 0)); n != 10 {
+		t.Errorf("Restore(until the advised time) stored %d records, want 10", n)
+	}
+}
