@@ -71,6 +71,8 @@ type RestoreOptions struct {
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
 	Note func(string)
+	// IsTrial marks a test restore into a temporary cluster. Note then gets no advice on securing that cluster.
+	IsTrial bool
 	// Timeout limits each request to the cluster. The restore also fails with [ErrStalled] if it
 	// makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration

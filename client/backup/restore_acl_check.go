@@ -121,7 +121,14 @@ func (r *restoreRun) prepareAuthorization(ctx context.Context, p *restorePlan) e
 	if err := r.client.PrepareAuthorization(ctx); err != nil {
 		return fmt.Errorf("cannot prepare authorization for the ACLs: %w", err)
 	}
-	r.options.Note("the cluster now prepares ACLs without enforcing them, and is unhealthy until you run: " +
+	r.adviseOnTarget("the cluster now prepares ACLs without enforcing them, and is unhealthy until you run: " +
 		"mrctl cluster authorization on")
 	return nil
+}
+
+// adviseOnTarget reports advice that applies only to the target cluster, unless that cluster is temporary.
+func (r *restoreRun) adviseOnTarget(advice string) {
+	if !r.options.IsTrial {
+		r.options.Note(advice)
+	}
 }

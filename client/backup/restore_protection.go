@@ -321,7 +321,8 @@ func (r *restoreRun) addRemainingDenies(ctx context.Context, p *restorePlan) err
 	}
 
 	if n := len(p.access.denies); n > 0 && !p.access.restoresUsers {
-		r.options.Note(fmt.Sprintf("deny ACLs added for the restored topics: %d; to see them, run: mrctl acl list", n))
+		r.adviseOnTarget(fmt.Sprintf(
+			"deny ACLs added for the restored topics: %d; to see them, run: mrctl acl list", n))
 	}
 	return nil
 }

@@ -240,7 +240,7 @@ func (r *restoreRun) reportRestoredUsers(p *restorePlan) {
 			"but may have had no effect in the backed-up one; to review them, run: mrctl acl list")
 	}
 	if source.AuthenticationRequired && !target.AuthenticationRequired && !p.access.requiresAuthentication {
-		r.options.Note("the backed-up cluster required authentication but this one does not; to require it, " +
+		r.adviseOnTarget("the backed-up cluster required authentication but this one does not; to require it, " +
 			"enable authorization and run: mrctl cluster authentication required")
 	}
 }

@@ -202,3 +202,27 @@ func TestRestoreBringsBackDefaults(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreTrialOmitsClusterAdvice(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from := nodes.Start(t, 1).Client(client.Config{})
+		testkit.Must(t, from.PrepareAuthorization(t.Context()))
+
+		dir := filepath.Join(t.TempDir(), "backup")
+		_, err := backup.Backup(t.Context(), from, backup.Options{Dir: dir})
+		testkit.Must(t, err)
+
+		for _, isTrial := range []bool{false, true} {
+			var notes string
+			o := backup.RestoreOptions{Dir: dir, IsTrial: isTrial, Note: func(n string) { notes += n + "\n" }}
+			_, err = backup.Restore(t.Context(), nodes.Start(t, 1).Client(client.Config{}), o)
+			testkit.Must(t, err)
+
+			if strings.Contains(notes, "mrctl cluster authorization on") == isTrial {
+				t.Errorf("Restore(IsTrial: %v) notes = %q, want the advice only outside a trial", isTrial, notes)
+			}
+		}
+	})
+}

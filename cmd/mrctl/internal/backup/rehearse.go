@@ -118,6 +118,7 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 		NoCompaction: true,
 		NoProtection: true,
 		NoDefaults:   true,
+		IsTrial:      true,
 		Timeout:      r.Timeout,
 		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), "temporary cluster:", n) },
 	}
