@@ -52,7 +52,8 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 	switch {
 	case g.id == raftcore.MetadataGroup && len(c.nodes) == 1, g.isCoordinator && isOnlyReplica:
 		return "this internal Raft group has no other replica. " + putBack +
-			"If the corruption persists, restore a backup into a new cluster (docs/backup.md#restoring-one-topic)"
+			"If the corruption persists, restore a backup into a new cluster " +
+			"(docs/disaster-recovery.md#loss-of-all-disks)"
 	case g.id == raftcore.MetadataGroup:
 		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption "+
 			"persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))

@@ -90,5 +90,8 @@ func TestHealthAdviceForCorruptSingleNode(t *testing.T) {
 			t.Errorf("corruptionAdvice(Raft group %d) = %q, want to put the file back first, "+
 				"and to delete only a user's topic", g.id, advice)
 		}
+		if g.topic == "" && !strings.Contains(advice, "docs/disaster-recovery.md#loss-of-all-disks") {
+			t.Errorf("corruptionAdvice(Raft group %d) = %q, want the guide to a full restore", g.id, advice)
+		}
 	}
 }
