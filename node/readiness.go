@@ -106,8 +106,9 @@ func (r *registration) metadataNotReadyReason() error {
 	}
 
 	// Wait until this node's copy of the cluster metadata is up to date. Before that, the node
-	// cannot be sure that authorization is disabled. It enforces ACLs as a precaution if any user
-	// exists, so it could wrongly deny clients.
+	// cannot be sure that authorization is disabled. It enforces ACLs as a precaution if its
+	// metadata is empty or has a user, if ACLs are being prepared, or if --admins is set. It could
+	// therefore wrongly deny clients.
 	if !r.core.CaughtUp() {
 		return r.staleMetadataError(
 			"this node has not yet confirmed that its copy of the cluster metadata is up to date")

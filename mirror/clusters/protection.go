@@ -176,7 +176,7 @@ func topicACLs(p source.Protection, topics []string, missingMembers map[string][
 	return acl.New(slices.Collect(maps.Keys(rules))), nil
 }
 
-// coversAny counts an ACL on any subject as one on _schemas, because that topic holds all subjects.
+// coversAny reports whether r is a topic resource whose name or prefix matches one of the topics.
 func coversAny(r kmsg.DescribeACLsResponseResource, sortedTopics []string) bool {
 	i, isEqual := slices.BinarySearch(sortedTopics, r.ResourceName)
 	switch {
