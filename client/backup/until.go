@@ -267,12 +267,18 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 		}
 
 		positions[i] = p.Positions
-		if was, ok := u.partitionAtRestoreTime(todo[i].topic, p, before); ok && (end < was.End || p.Start > was.Start) {
+		was, existed := before.findPartition(todo[i].topic.ID, p.Partition)
+		lacksEarlierRecords := existed && p.Start > was.Start
+		if existed && before.Ended.Equal(u.restoreTime) && (end < was.End || lacksEarlierRecords) {
 			*p = was // the committed offsets of that point need all its records
 			return nil
 		}
 		if end < p.Horizon {
 			*p = u.partitionAtEarlierPoint(todo[i].topic, p, before)
+			return nil
+		}
+		if lacksEarlierRecords && end <= p.Start {
+			*p = was // the later point starts after a range that no run copied, and has only later records
 			return nil
 		}
 
@@ -297,18 +303,17 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 	return nil
 }
 
-// partitionAtRestoreTime returns partition p as it was at the restore point before, if that point
-// ended exactly at the time being restored.
-func (u *pointInTimeResolver) partitionAtRestoreTime(t *Topic, p *Partition, before *Manifest) (Partition, bool) {
-	if before == nil || !before.Ended.Equal(u.restoreTime) {
+// findPartition returns a partition of the topic with the given ID. It returns false if m is nil or lacks it.
+func (m *Manifest) findPartition(topicID uint64, partition uint32) (Partition, bool) {
+	if m == nil {
 		return Partition{}, false
 	}
 
-	was, ok := before.topicByID(t.ID)
-	if !ok || int(p.Partition) >= len(was.Partitions) {
+	t, ok := m.topicByID(topicID)
+	if !ok || int(partition) >= len(t.Partitions) {
 		return Partition{}, false
 	}
-	return was.Partitions[p.Partition], true
+	return t.Partitions[partition], true
 }
 
 // partitionAtEarlierPoint returns partition p as it was at the last restore point before the time
@@ -322,10 +327,8 @@ func (u *pointInTimeResolver) partitionAtEarlierPoint(t *Topic, p *Partition, be
 		u.mu.Unlock()
 	}
 
-	if before != nil {
-		if was, ok := before.topicByID(t.ID); ok && int(p.Partition) < len(was.Partitions) {
-			return was.Partitions[p.Partition]
-		}
+	if was, ok := before.findPartition(t.ID, p.Partition); ok {
+		return was
 	}
 	return p.withOffsetRange(p.Start, p.Start)
 }

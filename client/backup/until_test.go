@@ -288,3 +288,27 @@ func TestRestoreNamesLastPointOfTopic(t *testing.T) {
 		t.Errorf("Restore(until the advised time) stored %d records, want 10", n)
 	}
 }
+
+// Retention deleted records before the second run could copy them, so the two points are not contiguous.
+func TestRestoreToTimeBeforeMissedRange(t *testing.T) {
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
+	from.cluster.CreateTopic("a", 1)
+	from.setLeaderClock(0)
+	from.appendBatches("a", 0, 5)
+	from.backupWithRestorePoints(p, 10)
+
+	from.setLeaderClock(30)
+	from.appendBatches("a", 0, 5, 5)
+	from.cluster.DeleteRecords("a", 0, 10)
+	from.backupWithRestorePoints(p, 10)
+	setRestorePointTimes(t, p, 1, 60)
+
+	for _, minute := range []time.Duration{1, 2} {
+		to := newFixture(t)
+		_, notes := to.restoreFrom(p, baseTime.Add(minute*time.Minute))
+		if n := len(to.storedRecords("a", 0)); n != 5 {
+			t.Errorf("Restore(until minute %d) stored %d records with notes %q, want 5", minute, n, notes)
+		}
+	}
+}
