@@ -109,8 +109,13 @@ func (r *fixture) checkSearchContinues(want []string) {
 // waitForChart waits until the page has refreshed itself with a chart whose caption contains text.
 func (r *fixture) waitForChart(text string) {
 	r.Helper()
-	must(r, r.browser.WaitUntil(fmt.Sprintf(
-		`document.querySelector("figure:has(polyline) figcaption")?.textContent.includes(%q)`, text), chartWaitMax))
+	err := r.browser.WaitUntil(fmt.Sprintf(
+		`document.querySelector("figure:has(polyline) figcaption")?.textContent.includes(%q)`, text), chartWaitMax)
+	if err != nil {
+		var shown string
+		r.eval(&shown, `[...document.querySelectorAll("figure, #stale:not([hidden])")].map(e => e.outerHTML).join()`)
+		r.Fatalf("%v; the page shows %s", err, shown)
+	}
 }
 
 func (r *fixture) checkCharts() {
