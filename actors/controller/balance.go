@@ -130,11 +130,12 @@ func (l *leaderPlanner) topicsForLeadership() []leadership.Topic {
 	successors := make([]raftcore.NodeID, 0, 2*len(c.leaderReports))
 
 	for t := range meta.TopicsAndCoordinators {
-		firstGroup := len(groups)
+		firstGroup, awaitsLeaders := len(groups), false
 		for i := range t.GetPartitions() {
 			g := meta.GroupOf(t, i)
 			report := c.leaderReport(g.ID)
 			if report == nil {
+				awaitsLeaders = awaitsLeaders || c.leaderTimers.isYoung(g.ID)
 				continue
 			}
 
@@ -154,7 +155,7 @@ func (l *leaderPlanner) topicsForLeadership() []leadership.Topic {
 
 		topics = append(topics, leadership.Topic{
 			ID: t.GetTopicId(), Preference: meta.LeaderPreference(t), Groups: groups[firstGroup:],
-			HasWaited: c.leaderTimers.hasTopicWaited(t.GetTopicId()),
+			HasWaited: c.leaderTimers.hasTopicWaited(t.GetTopicId()), AwaitsLeaders: awaitsLeaders,
 		})
 	}
 	return topics

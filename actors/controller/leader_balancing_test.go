@@ -166,3 +166,26 @@ func testLeadersLeaveNode3(t *testing.T, listeners ...int) {
 		t.Errorf("controller actions after balancing finished = %v, want none", r.controllerActionLog[moves:])
 	}
 }
+
+// The nodes report the leaders of a new topic one after another, so the topic briefly looks uneven.
+func TestLeaderBalancingWaitsForLeadersOfNewTopic(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.tick(testMinute + testElectionTicks)
+
+	var late []raftcore.GroupID
+	for _, g := range r.createTopic("t", 24, 3) {
+		if r.groups[g].leader == 3 {
+			r.groups[g].leader, late = 0, append(late, g)
+		}
+	}
+	r.tick(2 * testElectionTicks)
+
+	for _, g := range late {
+		r.groups[g].leader = 3
+	}
+	r.tick(testMinute)
+
+	if n := r.countLoggedActions("transfer"); len(late) != 8 || n > 0 {
+		t.Errorf("a new topic with %d late leaders had %d transfers, want 8 late leaders and no transfer", len(late), n)
+	}
+}

@@ -14,6 +14,9 @@ type Topic struct {
 	Groups     []Group
 	// HasWaited is true if the topic has been uneven for long enough to be balanced.
 	HasWaited bool
+	// AwaitsLeaders is true if Groups lacks a new Raft group whose leader is not known yet. The topic
+	// may then only look uneven.
+	AwaitsLeaders bool
 
 	isUneven bool // set by Plan
 }

@@ -9,7 +9,7 @@ import (
 func (p *planner) balanceTopic(t *Topic) {
 	chain := p.findChain(t)
 	t.isUneven = chain != nil
-	if !t.isUneven {
+	if !t.isUneven || t.AwaitsLeaders {
 		return
 	}
 
