@@ -126,11 +126,12 @@ func prepareCloudReplacement(ctx context.Context, r *runner) ([]benchmarkStep, e
 			return nil, err
 		}
 
-		m := metrics{seconds: time.Since(began).Seconds()}
-		if c.Nodes == nil {
-			return m, nil
+		// The ISR of an idle partition can list a node that has returned before the leader has heard from it.
+		var err error
+		if c.Nodes != nil {
+			err = c.WaitHealthy(ctx)
 		}
-		return m, c.WaitHealthy(ctx)
+		return metrics{seconds: time.Since(began).Seconds()}, err
 	}
 
 	clusters, err := r.fillCloudTopic(ctx, t)
