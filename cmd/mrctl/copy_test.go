@@ -139,7 +139,8 @@ func TestCopyFailsIfFilterDoesNotApply(t *testing.T) {
 	c.store("src", 0, client.Record{Value: []byte(`{"customer":18}`)})
 
 	r := c.run(nil, "copy", "src", "dst", "--filter", ".value.customer != 17")
-	if r.exitCode != 1 || c.mustRun("", "consume", "dst") != "" || !strings.Contains(r.stderr, "not apply to 2 records") {
+	if r.exitCode != 1 || c.mustRun("", "consume", "dst") != "" ||
+		!strings.Contains(r.stderr, "not apply to 2 records") {
 		t.Errorf("mrctl copy of plain text with a filter on a field = %+v, want a failure without a copy", r)
 	}
 }

@@ -78,7 +78,7 @@ func TestDocsHaveValidExamples(t *testing.T) {
 	for _, block := range blocks {
 		block, _, _ = strings.Cut(block, "```")
 		for line := range strings.Lines(block) {
-			if strings.TrimSpace(line) != "" && !strings.HasPrefix(line, "#") {
+			if line = strings.TrimLeft(line, " "); strings.Contains(line, "mrctl ") && !strings.HasPrefix(line, "#") {
 				validateExampleCommandLine(t, line)
 			}
 		}

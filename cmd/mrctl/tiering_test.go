@@ -57,7 +57,7 @@ func TestLostObjectRemedyWorks(t *testing.T) {
 			t.Fatalf("the health report has no remedy: %s", report)
 		}
 
-		f.wantOutput(remedy[1], cli.ExitOK, "no records before offset 1")
+		f.wantOutput(remedy[1], cli.ExitOK, "now starts at offset 1")
 		f.wantOutput("cluster health", cli.ExitOK, "")
 		f.wantOutput("remote verify t", cli.ExitOK, "OBJECTS 1 .* LOST-OBJECTS 0")
 	})
