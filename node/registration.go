@@ -34,6 +34,11 @@ import (
 // registered in the cluster metadata. The node retries the registration if it is not.
 const registrationCheckInterval = 50 * time.Millisecond
 
+// peerRegistrationInterval is the shortest time between two registrations through the peers. Each opens a
+// connection to every peer, and a peer limits the rate of connections from one host. Nodes that share a host
+// would otherwise use up that rate, and refuse the connections that they need to elect a leader.
+const peerRegistrationInterval = 500 * time.Millisecond
+
 // readyNodeCheckInterval replaces registrationCheckInterval once the node has become ready. The
 // check then shares a wake-up with the disk monitor.
 const readyNodeCheckInterval = diskmonitor.PollInterval
@@ -57,6 +62,7 @@ type registration struct {
 	peerFinder         *discovery.Finder
 	lastLeaderSearchAt time.Time
 	lastAddrPruneAt    time.Time
+	lastPeerAttemptAt  time.Time // see peerRegistrationInterval
 	readyOnce          sync.Once
 	startup            startupProgress
 	advertiseMu        sync.Mutex // serializes the changes of the advertised Kafka addresses
@@ -207,7 +213,9 @@ func (r *registration) registerSelf(ctx context.Context) {
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
 	_, err := r.grpcServices.RegisterNode(localCtx, req)
 	cancel()
-	if err != nil && grpcapi.IsRetriable(err) && !r.hasMetadataLeader() {
+	if err != nil && grpcapi.IsRetriable(err) && !r.hasMetadataLeader() &&
+		time.Since(r.lastPeerAttemptAt) >= peerRegistrationInterval {
+		r.lastPeerAttemptAt = time.Now()
 		r.discoverPeerAddrChanges(ctx)
 		err = r.registerThroughPeers(ctx, req)
 	}
