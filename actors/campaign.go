@@ -159,10 +159,10 @@ func (c *campaigner) campaignIfDue(ticks int) {
 // voters' campaigns (campaignStaggerTicks). A second candidate would split the vote, and the Raft
 // group would have no leader until the election timeouts expire.
 func (c *campaigner) onVoteRequest(m *raftpb.Message) {
-	c.campaignsWhenWoken = false
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || c.raftCore.Status().Leader != 0 {
 		return
 	}
+	c.campaignsWhenWoken = false
 
 	last, err := c.log.LastIndex()
 	if err != nil {

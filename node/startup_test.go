@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -77,6 +78,51 @@ func TestNewClusterWaitsForNoTimeout(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first voter campaigns as soon as the second is up, which is no majority of five. It must campaign
+// again when the others wake it.
+func TestFiveVotersElectOnceMajorityStarts(t *testing.T) {
+	const electionTimeout = time.Minute
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := nodes.Start(t, 5, func(cfg *node.Config) { cfg.ElectionTimeout = electionTimeout })
+		c.Stop(c.IDs()...)
+
+		c.StartWithoutWaiting(1, 2)
+		synctest.Sleep(time.Second)
+
+		began := time.Now()
+		c.Start(3, 4, 5)
+		if elapsed := time.Since(began); elapsed >= electionTimeout/2 {
+			t.Errorf("the other three voters were ready after %v, want less than %v", elapsed, electionTimeout/2)
+		}
+	})
+}
+
+// A peer accepts 50 connections per second from a host, which several nodes can share.
+func TestNodeWithoutLeaderPacesItsConnections(t *testing.T) {
+	const seconds, perSecondMax = 10, 5
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := nodes.Start(t, 3)
+		c.Stop(c.IDs()...)
+
+		var dials atomic.Int64
+		cfg, peerAddr := c.Configs[1], c.Configs[2].PeerAddr
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr == peerAddr {
+				dials.Add(1)
+			}
+			return dial(ctx, addr)
+		}
+
+		c.Configs[1] = cfg
+		c.StartWithoutWaiting(1)
+		synctest.Sleep(seconds * time.Second)
+		if got := dials.Load(); got == 0 || got > seconds*perSecondMax {
+			t.Errorf("node 1 dialed node 2 %d times in %d s, want 1 to %d", got, seconds, seconds*perSecondMax)
+		}
+	})
 }
 
 func checkCoordinatorsServe(t *testing.T, n *node.Node) {
