@@ -19,7 +19,7 @@ type Partition struct {
 	// Removing list the nodes that gain or lose a replica in a move that is in progress.
 	Replicas, Adding, Removing []raftcore.NodeID
 	Moving                     bool
-	// OutOfSync lists the nodes whose replicas are not in sync, as far as the leader has announced.
+	// OutOfSync lists the nodes whose replicas are not in sync, as far as this node knows.
 	OutOfSync []raftcore.NodeID
 }
 
@@ -29,6 +29,13 @@ func (d *Local) Partition(p *metav1.Partition) Partition {
 	v := describePlacement(g, d.deps.Backend.Leader(g.ID))
 	if core, ok := d.deps.Backend.(*dispatch.Core); ok {
 		v.OutOfSync = core.NodesOutsideISR(g.ID)
+
+		// An idle leader does not announce that a node is down, because the other nodes can see that.
+		for _, n := range v.Replicas {
+			if core.Liveness().IsUnseen(n) {
+				v.OutOfSync = append(slices.Clip(v.OutOfSync), n)
+			}
+		}
 	}
 	return v
 }

@@ -78,6 +78,12 @@ func (l *Liveness) IsConfirmedAlive(n raftcore.NodeID) bool {
 	return known && ticks < l.deadAfterTicks && !slices.Contains(l.unseenNodes, n)
 }
 
+// IsUnseen reports whether this node has run for at least a tick without any message from node n. Alive
+// is still true for such a node at first, although it may have been down for a long time.
+func (l *Liveness) IsUnseen(n raftcore.NodeID) bool {
+	return l.Tick() > 0 && slices.Contains(l.unseenNodes, n)
+}
+
 // Hears reports whether a message from node n arrived within the last half election timeout.
 func (l *Liveness) Hears(n raftcore.NodeID) bool {
 	ticks, known := l.Silence(n)

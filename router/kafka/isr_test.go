@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -70,5 +72,39 @@ func TestISROmitsFollowerWithFullDisk(t *testing.T) {
 
 		full.Store(false)
 		awaitISR(1, 2, 3)
+	})
+}
+
+// A node that has just started cannot tell yet that a silent node is down.
+func TestNewNodeOmitsDeadNodeFromISR(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := nodes.Start(t, 3)
+		_, _, err := cluster.Client(client.Config{}).CreateTopic(t.Context(), "t", 6, 3)
+		testkit.Must(t, err)
+
+		synctest.Sleep(5 * time.Second) // the partitions quiesce
+		cluster.Stop(3)
+		synctest.Sleep(5 * time.Second)
+
+		addr := cluster.AddNode().KafkaAddrs()[0]
+		cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(testkit.NetworkOf(t).DialContext))
+		testkit.Must(t, err)
+		defer cl.Close()
+
+		for range 10 {
+			synctest.Sleep(200 * time.Millisecond)
+			req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}
+			resp, err := req.RequestWith(t.Context(), cl.SeedBrokers()[0])
+			testkit.Must(t, err)
+
+			for _, p := range resp.Topics[0].Partitions {
+				if slices.Contains(p.ISR, 3) {
+					t.Fatalf("the new node reports the ISR %v for partition %d, want it without the dead node 3",
+						p.ISR, p.Partition)
+				}
+			}
+		}
 	})
 }

@@ -126,7 +126,6 @@ func prepareCloudReplacement(ctx context.Context, r *runner) ([]benchmarkStep, e
 			return nil, err
 		}
 
-		// The ISR of an idle partition can list a node that has returned before the leader has heard from it.
 		var err error
 		if c.Nodes != nil {
 			err = c.WaitHealthy(ctx)
