@@ -6,6 +6,9 @@ import (
 	"testing"
 )
 
+// listTopicSettings omits the columns for size and traffic, which change under load.
+const listTopicSettings = mrctl + "topic list | awk '{ print $1, $2, $3, $4, $5 }'"
+
 // certManagerCRD declares a kind of cert-manager without its schema, which make test-deploy checks.
 const certManagerCRD = `---
 apiVersion: apiextensions.k8s.io/v1
@@ -72,7 +75,7 @@ func TestSecureRelease(t *testing.T) {
 func checkTopicChanges(r *reader) {
 	r.t.Helper()
 
-	checkTopics := r.unchanged(mrctl + "topic list")
+	checkTopics := r.unchanged(listTopicSettings)
 	r.set("topics: [{name: orders, partitions: 6, retention: 1d}, {name: audit}]")
 	r.mustFail(upgradeWithValues, "orders", "allowRecordDeletion")
 	r.set("topics: [{name: orders, partitions: 6, retention: 7d}, {name: audit, retention: a fortnight}]")
@@ -143,7 +146,7 @@ func testUpgradeKeepsTopicsAndUsers(t *testing.T, newImageFirst bool) {
 	load := r.StartLoad(LoadOptions{TLS: tlsConfig, User: "shop", Password: "correct-horse-battery"})
 
 	r.Run(mrctl + "topic alter load --retention 30d")
-	checkTopic := r.unchanged(mrctl + "topic list | grep '^load ' | xargs")
+	checkTopic := r.unchanged(listTopicSettings + " | grep '^load '")
 	checkACLs := r.unchanged(mrctl + "acl list")
 	if newImageFirst {
 		r.Run(helmUpgrade("$PREVIOUS_CHART", "1") + " --reuse-values --wait-for-jobs")
