@@ -86,15 +86,23 @@ func TestFiveVotersElectOnceMajorityStarts(t *testing.T) {
 	const electionTimeout = time.Minute
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := nodes.Start(t, 5, func(cfg *node.Config) { cfg.ElectionTimeout = electionTimeout })
-		c.Stop(c.IDs()...)
+
+		// The leader, node 1, stops last. With a shorter log it could not win, and the other voters would
+		// campaign in turn, several ticks apart.
+		for _, id := range slices.Backward(c.IDs()) {
+			c.Stop(id)
+		}
 
 		c.StartWithoutWaiting(1, 2)
 		synctest.Sleep(time.Second)
 
-		began := time.Now()
-		c.Start(3, 4, 5)
-		if elapsed := time.Since(began); elapsed >= electionTimeout/2 {
-			t.Errorf("the other three voters were ready after %v, want less than %v", elapsed, electionTimeout/2)
+		c.StartWithoutWaiting(3, 4, 5)
+		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/2)
+		defer cancel()
+		for _, id := range c.IDs() {
+			if err := c.Nodes[id].Ready(ctx); err != nil {
+				t.Fatalf("Ready() of node %d = %v, want nil within half an election timeout", id, err)
+			}
 		}
 	})
 }
