@@ -63,6 +63,7 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		topicsWithoutAppendTimes:    map[string]bool{},
 		isTopicSelected:             topicSelector(names),
 		topicsTooCompactedToRestore: map[string]bool{},
+		topicsAfterMissedRange:      map[string]bool{},
 	}
 
 	view, err = u.combineRestorePoints(ctx, before, after)
@@ -80,6 +81,12 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, "+
 			"so some partitions of these topics are restored as they were at the last backup before it (%s): %s",
 			before.Ended.Format(time.RFC3339), compacted))
+	}
+
+	if topics := formatTruncatedList(sortedKeys(u.topicsAfterMissedRange)); topics != "" {
+		notes = append(notes, fmt.Sprintf("records of these topics were deleted before a backup run copied them, and "+
+			"the restore starts after that gap: %s; to get the records before the gap, restore with --until %s",
+			topics, before.Ended.Format(time.RFC3339)))
 	}
 
 	if (!o.NoRewind || isPointTime) && !o.NoConsumers {
@@ -148,6 +155,9 @@ type pointInTimeResolver struct {
 	// requested time (restoreTime). Compaction may have removed values that were still current at
 	// that time.
 	topicsTooCompactedToRestore map[string]bool
+	// topicsAfterMissedRange holds the selected topics that are restored from after a range that no run
+	// copied, and so without the records of the earlier point.
+	topicsAfterMissedRange map[string]bool
 }
 
 // combineRestorePoints builds a manifest of the cluster's state at the time being restored
@@ -282,9 +292,14 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 			return nil
 		}
 
-		if end == p.End && u.isTopicSelected(todo[i].topic) {
+		if u.isTopicSelected(todo[i].topic) {
 			u.mu.Lock()
-			uncut = append(uncut, todo[i])
+			if end == p.End {
+				uncut = append(uncut, todo[i])
+			}
+			if existed && p.Start > was.End && was.End > was.Start {
+				u.topicsAfterMissedRange[todo[i].topic.Name] = true
+			}
 			u.mu.Unlock()
 		}
 		*p = p.withOffsetRange(p.Start, end)

@@ -311,4 +311,14 @@ func TestRestoreToTimeBeforeMissedRange(t *testing.T) {
 			t.Errorf("Restore(until minute %d) stored %d records with notes %q, want 5", minute, n, notes)
 		}
 	}
+
+	// A partition cannot have both ranges, so the restore must name the point that has the earlier one.
+	advice := "--until " + baseTime.Add(time.Minute).Format(time.RFC3339)
+	for minute, wantsAdvice := range map[time.Duration]bool{1: false, 45: true} { // in any order
+		_, notes := newFixture(t).restoreFrom(p, baseTime.Add(minute*time.Minute))
+		if strings.Contains(fmt.Sprint(notes), advice) != wantsAdvice {
+			t.Errorf("Restore(until minute %d) has the notes %q, want %q in them: %t",
+				minute, notes, advice, wantsAdvice)
+		}
+	}
 }
