@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
@@ -62,7 +64,7 @@ func (c *cluster) wantTopicCounts(topic string, want traffic.Counts) {
 	}
 }
 
-// clientCounts holds what franz-go reports about its own batches, by topic.
+// clientCounts holds what a client has produced and fetched, by topic.
 type clientCounts struct {
 	mu      sync.Mutex
 	byTopic map[string]traffic.Counts
@@ -78,14 +80,37 @@ func (c *clientCounts) OnProduceBatchWritten(_ kgo.BrokerMetadata, topic string,
 	c.byTopic[topic] = sum
 }
 
-// OnFetchBatchRead implements kgo.HookFetchBatchRead.
-func (c *clientCounts) OnFetchBatchRead(_ kgo.BrokerMetadata, topic string, _ int32, m kgo.FetchBatchMetrics) {
+// fetchNew sends one Fetch request for the topics' unread records, and returns how many have arrived. A
+// franz-go consumer would not do: after a leader change, it cancels fetches that a node may have served.
+func (c *clientCounts) fetchNew(t *testing.T, broker *kgo.Broker, topics []string) (records int) {
+	t.Helper()
+	req, counts := kmsg.NewPtrFetchRequest(), c.snapshot()
+	for _, topic := range topics {
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.FetchOffset, p.PartitionMaxBytes = int64(counts[topic].RecordsOut), 1<<20
+		req.Topics = append(req.Topics,
+			kmsg.FetchRequestTopic{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{p}})
+	}
+
+	resp, err := req.RequestWith(t.Context(), broker)
+	must(t, err)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sum := c.byTopic[topic]
-	sum.BytesOut += uint64(recordbatch.HeaderBytes + m.CompressedBytes)
-	sum.RecordsOut += uint64(m.NumRecords)
-	c.byTopic[topic] = sum
+	for _, topic := range resp.Topics {
+		sum := c.byTopic[topic.Topic]
+		for rest := topic.Partitions[0].RecordBatches; len(rest) > 0; {
+			var batch kmsg.RecordBatch
+			must(t, batch.ReadFrom(rest))
+			size := recordbatch.HeaderBytes + len(batch.Records)
+
+			sum.BytesOut += uint64(size)
+			sum.RecordsOut += uint64(batch.NumRecords)
+			records, rest = records+int(batch.NumRecords), rest[size:]
+		}
+		c.byTopic[topic.Topic] = sum
+	}
+	return records
 }
 
 func (c *clientCounts) snapshot() map[string]traffic.Counts {
@@ -111,8 +136,8 @@ func TestCountersEqualClientsThroughLeaderChange(t *testing.T) {
 		wg.Wait()
 
 		sent := &clientCounts{byTopic: map[string]traffic.Counts{}}
-		cl := c.kafkaClient(kgo.WithHooks(sent), kgo.ConsumeTopics(topics...),
-			kgo.ProducerBatchCompression(kgo.SnappyCompression()))
+		cl := c.kafkaClient(kgo.WithHooks(sent), kgo.ProducerBatchCompression(kgo.SnappyCompression()))
+		reader := c.kafkaClient(kgo.MaxVersions(kversion.V3_0_0())) // later versions fetch by topic ID
 		for round := range rounds {
 			if round == 1 {
 				wg.Go(func() { must(t, c.Nodes[2].Handover(c.ctx)) })
@@ -125,11 +150,13 @@ func TestCountersEqualClientsThroughLeaderChange(t *testing.T) {
 				}
 			}
 			must(t, cl.ProduceSync(c.ctx, records...).FirstErr())
-			for left := len(records); left > 0; {
-				fetches := cl.PollFetches(c.ctx)
-				must(t, fetches.Err())
-				left -= fetches.NumRecords()
-			}
+			left := len(records)
+			testkit.Eventually(t, "the records to be fetched", func() bool {
+				for _, id := range c.IDs() {
+					left -= sent.fetchNew(t, reader.Broker(int(id)), topics)
+				}
+				return left == 0
+			})
 		}
 		wg.Wait()
 
