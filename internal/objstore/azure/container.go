@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
-	"github.com/Azure/azure-sdk-for-go/sdk/azcore/streaming"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
@@ -93,12 +92,6 @@ func (c *Container) String() string {
 
 func (c *Container) blob(name string) *blockblob.Client {
 	return c.clients.current().NewBlockBlobClient(c.location.prefix + name)
-}
-
-// uploadBody reports its progress, so that a long upload does not reach a backup's inactivity timeout.
-func uploadBody(ctx context.Context, data []byte) io.ReadSeekCloser {
-	return streaming.NewRequestProgress(streaming.NopCloser(bytes.NewReader(data)),
-		func(int64) { objstore.ReportProgress(ctx) })
 }
 
 func checksumOf(data []byte) blob.TransferValidationType {

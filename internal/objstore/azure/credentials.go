@@ -169,6 +169,8 @@ func clientOptions(transport http.RoundTripper) *container.ClientOptions {
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 		Retry: policy.RetryOptions{MaxRetries: requestRetriesMax, RetryDelay: retryDelay, MaxRetryDelay: retryDelayMax},
+
+		PerRetryPolicies: []policy.Policy{bodyPerAttempt{}},
 	}}
 }
 

@@ -58,3 +58,37 @@ func TestRequestsOutlastThrottling(t *testing.T) {
 		t.Errorf("ReadAll() = %q, %v, want %q", got, err, content)
 	}
 }
+
+// lateReader rejects the first request without reading its body, and reads that body during the second.
+type lateReader struct {
+	firstBody io.Reader
+	received  string
+}
+
+// RoundTrip implements http.RoundTripper.
+func (l *lateReader) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp := &http.Response{StatusCode: http.StatusCreated, Header: http.Header{}, Body: http.NoBody, Request: r}
+	if l.firstBody == nil {
+		l.firstBody, resp.StatusCode = r.Body, http.StatusServiceUnavailable
+		resp.Header.Set("x-ms-retry-after-ms", "1")
+		return resp, nil
+	}
+
+	_, lateErr := io.ReadAll(l.firstBody)
+	body, err := io.ReadAll(r.Body)
+	l.received = string(body)
+	return resp, errors.Join(lateErr, err)
+}
+
+func TestRepeatedUploadHasItsOwnBody(t *testing.T) {
+	t.Parallel()
+	server := new(lateReader)
+	c, err := open(Config{URL: "azure://account/container/prod", SASToken: testSAS}, server)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := c.PutObject(t.Context(), "x", []byte("abcd")); err != nil || server.received != "abcd" {
+		t.Errorf("PutObject() = %v, and its second attempt sent %q, want abcd", err, server.received)
+	}
+}
