@@ -35,6 +35,7 @@ func (r Retrier) Do(ctx context.Context, request func() error) error {
 	err := request()
 
 	for delay := retryDelayMin; r.isTemporary(err) && time.Now().Before(deadline); delay = min(2*delay, retryDelayMax) {
+		ReportProgress(ctx) // otherwise a stall error could replace the error that names the cause
 		previous := err
 		if async.Sleep(ctx, delay/2+rand.N(delay/2)) {
 			err = request()

@@ -67,3 +67,17 @@ func TestRetrierEndsWithContext(t *testing.T) {
 		}
 	})
 }
+
+func TestRetrierReportsEachRetryAsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts, reports := 0, 0
+		ctx := WithProgress(t.Context(), func() { reports++ })
+		err := newRetrier(time.Minute).Do(ctx, func() error {
+			attempts++
+			return statusError(503)
+		})
+		if err == nil || attempts < 2 || reports != attempts-1 {
+			t.Errorf("Do() = %v after %d attempts and %d reports, want a report per retry", err, attempts, reports)
+		}
+	})
+}

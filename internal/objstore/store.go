@@ -40,8 +40,8 @@ func WithProgress(ctx context.Context, report func()) context.Context {
 	return context.WithValue(ctx, progressKey{}, report)
 }
 
-// ReportProgress signals that a long upload or listing has advanced, so that the caller does not
-// cancel it as stalled.
+// ReportProgress signals that a long upload or listing has advanced, or that a request is retried, so
+// that the caller does not cancel it as stalled.
 func ReportProgress(ctx context.Context) {
 	if report, ok := ctx.Value(progressKey{}).(func()); ok {
 		report()
