@@ -3,6 +3,7 @@ package mirror
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -145,6 +146,19 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		here.awaitProblem("orders was written at the source")
 		testkit.AdvanceClock(t, 2*copier.RoundInterval)
 		here.wantCommitted("billing", 0)
+	})
+}
+
+func TestForcePromoteListsOmissionsAfterCopierStops(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.here.createTopic("payments", 1)
+		s.old.createTopic("payments", 1)
+		s.here.awaitProblem("payments is not mirrored")
+
+		s.stop()
+		s.wait(2 * time.Minute)
+		wantText(s.t, s.force().Obstacles, "payments is not mirrored")
+		s.here.awaitNoProblem()
 	})
 }
 

@@ -130,6 +130,10 @@ func reportedRisks(
 		return risks
 	}
 
+	if !hasOffsets {
+		add("source topics may not be mirrored", "the copier's list of skipped topics may be missing")
+	}
+
 	for _, g := range mirrors.GetGroups() {
 		what := fmt.Sprintf("consumer group %s lacks its last offsets", usertext.Word(g.GetGroup()))
 		switch {

@@ -336,6 +336,7 @@ func TestQueueDeadRecordsAreListedByForce(t *testing.T) {
 func TestQueueDeadRecordsUnknownWithoutReport(t *testing.T) {
 	topics := []*multiraftv1.MirroredTopic{{Name: "orders"}}
 	wantText(t, reportedRisks(topics, nil, true, nil), "queues may lose dead records")
+	wantText(t, reportedRisks(topics, nil, true, nil), "source topics may not be mirrored")
 }
 
 func TestQueueDeadRecordsHideNoLag(t *testing.T) {

@@ -20,14 +20,16 @@ const (
 	groupsMax           = 50_000
 )
 
-// namedReportLifetime is how long a report about a skipped topic or a consumer group is shown. It is
-// short, because an outdated report could call a consumer group ready to move.
+// namedReportLifetime is the age at which a report about a skipped topic or a consumer group expires.
+// It is short, because an outdated report could call a consumer group ready to move.
 const namedReportLifetime = 20 * time.Second
 
 type received[T any] struct {
 	report T
 	at     time.Time
 }
+
+func (r received[T]) isOutdated(now time.Time) bool { return now.Sub(r.at) > namedReportLifetime }
 
 // topicKey identifies one period in which a topic is mirrored.
 type topicKey struct {
@@ -45,6 +47,7 @@ type reportTable struct {
 	skippedTopics  namedReports[*multiraftv1.MirrorTopicReport]
 	groups         namedReports[*multiraftv1.MirrorGroupReport]
 	excludedTopics namedReports[string]
+	lastReportAt   time.Time
 }
 
 // sanitizeReport checks the limits of a report. It also removes unknown fields, whose size the limits
@@ -100,6 +103,7 @@ func (r *reportTable) add(req *multiraftv1.ReportMirrorsRequest, meta *metadata.
 		r.topics = map[topicKey]received[*multiraftv1.MirrorTopicReport]{}
 	}
 
+	r.lastReportAt = now
 	allFit := true
 	for _, report := range req.GetTopics() {
 		if report.GetTopicId() == 0 {
@@ -130,11 +134,13 @@ func (r *reportTable) expire(meta *metadata.State, now time.Time) {
 	defer r.mu.Unlock()
 
 	topics := map[topicKey]received[*multiraftv1.MirrorTopicReport]{}
+	isFollowing := false
 	for t := range meta.Topics() {
 		if t.GetMirror() == nil {
 			continue
 		}
 
+		isFollowing = isFollowing || !metadata.IsPromoted(t)
 		key := topicKey{t.GetTopicId(), t.GetMirror().GetStartMs()}
 		latest, ok := r.topics[key]
 		if !ok {
@@ -144,9 +150,24 @@ func (r *reportTable) expire(meta *metadata.State, now time.Time) {
 	}
 
 	r.topics = topics
-	r.skippedTopics.expire(now)
-	r.groups.expire(now)
-	r.excludedTopics.expire(now)
+	r.expireNamed(isFollowing, now)
+}
+
+// expireNamed drops the outdated reports about skipped topics and consumer groups. While a topic
+// follows, only later reports outdate them, so that a forced promotion can list what it gives up after
+// the copier has stopped. A report that calls a consumer group ready always expires.
+func (r *reportTable) expireNamed(isFollowing bool, now time.Time) {
+	asOf := now
+	if isFollowing {
+		asOf = r.lastReportAt
+	}
+
+	r.skippedTopics.expire(asOf)
+	r.excludedTopics.expire(asOf)
+	r.groups.expire(asOf)
+	maps.DeleteFunc(r.groups, func(_ string, g received[*multiraftv1.MirrorGroupReport]) bool {
+		return g.report.GetState() == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY && g.isOutdated(now)
+	})
 }
 
 // fill adds the reports to a response that already lists the mirrored topics.
@@ -154,16 +175,19 @@ func (r *reportTable) fill(resp *multiraftv1.ListMirrorsResponse, now time.Time)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	isFollowing := false
 	for _, t := range resp.GetTopics() {
+		isFollowing = isFollowing || !t.GetPromoted()
 		if latest, ok := r.topics[topicKey{t.GetTopicId(), t.GetStartMs()}]; ok {
 			t.Report = latest.report
 			t.ReportAgeMs = now.Sub(latest.at).Milliseconds()
 		}
 	}
 
-	resp.SkippedTopics = r.skippedTopics.sorted(now)
-	resp.Groups = r.groups.sorted(now)
-	resp.ExcludedTopics = r.excludedTopics.sorted(now)
+	r.expireNamed(isFollowing, now)
+	resp.SkippedTopics = r.skippedTopics.sorted()
+	resp.Groups = r.groups.sorted()
+	resp.ExcludedTopics = r.excludedTopics.sorted()
 }
 
 // namedReports holds reports that expire after namedReportLifetime.
@@ -183,11 +207,10 @@ func (m *namedReports[T]) put(name string, report T, now time.Time, countMax int
 }
 
 func (m *namedReports[T]) expire(now time.Time) {
-	maps.DeleteFunc(*m, func(_ string, r received[T]) bool { return now.Sub(r.at) > namedReportLifetime })
+	maps.DeleteFunc(*m, func(_ string, r received[T]) bool { return r.isOutdated(now) })
 }
 
-func (m *namedReports[T]) sorted(now time.Time) (reports []T) {
-	m.expire(now)
+func (m *namedReports[T]) sorted() (reports []T) {
 	for _, name := range slices.Sorted(maps.Keys(*m)) {
 		reports = append(reports, (*m)[name].report)
 	}

@@ -1,6 +1,8 @@
 package mirrors
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestReportDropsUnknownFields(t *testing.T) {
@@ -36,10 +39,55 @@ func TestNamedReportsAreBoundedAndExpire(t *testing.T) {
 		}
 	}
 
-	if got := reports.sorted(now.Add(namedReportLifetime)); len(got) != 1 || got[0] != 2 {
+	reports.expire(now.Add(namedReportLifetime))
+	if got := reports.sorted(); len(got) != 1 || got[0] != 2 {
 		t.Errorf("sorted() = %v, want only the latest report", got)
 	}
-	if got := reports.sorted(now.Add(namedReportLifetime + 1)); len(got) != 0 {
+
+	reports.expire(now.Add(namedReportLifetime + 1))
+	if got := reports.sorted(); len(got) != 0 {
 		t.Errorf("sorted() after the lifetime = %v, want no reports", got)
+	}
+}
+
+func TestLastReportsOutliveCopier(t *testing.T) {
+	stopped := time.Unix(1, 0)
+	later := stopped.Add(time.Hour)
+	last := &multiraftv1.ReportMirrorsRequest{
+		Topics: []*multiraftv1.MirrorTopicReport{{Name: "skipped"}},
+		Groups: []*multiraftv1.MirrorGroupReport{
+			{Group: "ready", State: multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY},
+			{Group: "waiting", State: multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING},
+		},
+	}
+
+	for _, tt := range []struct {
+		name                        string
+		isPromoted, hasLaterReports bool
+		want                        []string
+	}{
+		{name: "following", want: []string{"skipped", "waiting"}},
+		{name: "promoted", isPromoted: true},
+		{name: "copier restarted", hasLaterReports: true},
+	} {
+		var table reportTable
+		err := table.add(last, metadata.EmptyState(), stopped)
+		if tt.hasLaterReports {
+			err = errors.Join(err, table.add(&multiraftv1.ReportMirrorsRequest{}, metadata.EmptyState(), later))
+		}
+
+		resp := &multiraftv1.ListMirrorsResponse{Topics: []*multiraftv1.MirroredTopic{{Promoted: tt.isPromoted}}}
+		table.fill(resp, later)
+
+		var got []string
+		for _, topic := range resp.GetSkippedTopics() {
+			got = append(got, topic.GetName())
+		}
+		for _, g := range resp.GetGroups() {
+			got = append(got, g.GetGroup())
+		}
+		if err != nil || !slices.Equal(got, tt.want) {
+			t.Errorf("%s: reports = %q, %v, want %q", tt.name, got, err, tt.want)
+		}
 	}
 }
