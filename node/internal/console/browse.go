@@ -8,6 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/multiraftd/multiraftd/internal/async"
 	"github.com/multiraftd/multiraftd/internal/position"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -18,7 +21,8 @@ import (
 const (
 	pageReadTimeout          = 5 * time.Second        // timeout for all reads of one page
 	remoteOffsetQueryTimeout = 500 * time.Millisecond // timeout for asking other nodes for end offsets
-	recordsPerTailPollMax    = 100                    // most records that one poll of the live tail page returns
+	leaderPollInterval       = 20 * time.Millisecond
+	recordsPerTailPollMax    = 100 // most records that one poll of the live tail page returns
 )
 
 var errNoReplicaStatus = errors.New("no replica of the partition has reported its offsets")
@@ -60,10 +64,11 @@ func (t topicReader) refreshOffsets(ctx context.Context, partitions []partitionS
 	defer cancel()
 
 	resp, err := t.console.logClient.Describe(ctx, req)
+	for status.Code(err) == codes.Unavailable && async.Sleep(ctx, leaderPollInterval) {
+		resp, err = t.console.logClient.Describe(ctx, req) // a new leader may not have reached this node yet
+	}
 	if err != nil {
-		// Keep the cached offsets. If the partition is unavailable, the following read reports the
-		// error.
-		return
+		return // the partitions keep their cached offsets, and the page says that they are not confirmed
 	}
 
 	for _, info := range resp.GetPartitions() {
@@ -198,6 +203,10 @@ func (t topicReader) readRecordPage(
 	f.Records = mergeRecords(ctx, sources, recordsPerPageMax)
 	if backward != newestFirst {
 		slices.Reverse(f.Records)
+	}
+
+	if !backward || !f.IsLaterPage {
+		f.reportUnconfirmedEnds(partitions)
 	}
 
 	t.linkAdjacentPages(partitions, begin, sources, f)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -66,6 +67,13 @@ func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
 		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", partition, errorMessage(err)))
 	case len(f.Problems) == readErrorsShownMax:
 		f.Problems = append(f.Problems, "more partitions cannot be read")
+	}
+}
+
+func (f *recordQueryResults) reportUnconfirmedEnds(partitions []partitionStatus) {
+	if slices.ContainsFunc(partitions, func(p partitionStatus) bool { return !p.isConfirmed }) {
+		f.Problems = append(f.Problems,
+			"this page may miss the newest records, because a partition's leader has not confirmed its end offset")
 	}
 }
 

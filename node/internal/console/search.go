@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/position"
@@ -73,10 +72,8 @@ func (t topicReader) searchRecords(
 	}
 
 	// Going backward, only the first step depends on the end offsets.
-	if (!newestFirst || r.FormValue("resume") == "") &&
-		slices.ContainsFunc(partitions, func(p partitionStatus) bool { return !p.isConfirmed }) {
-		f.Problems = append(f.Problems,
-			"the search may miss the newest records, because a partition's leader has not confirmed its end offset")
+	if !newestFirst || r.FormValue("resume") == "" {
+		f.reportUnconfirmedEnds(partitions)
 	}
 
 	progress.found += int64(len(f.Records))

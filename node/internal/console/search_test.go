@@ -67,6 +67,7 @@ func TestSearchReportsUnavailablePartition(t *testing.T) {
 		c.Stop(3)
 
 		r.assertPageContains(200, "may miss the newest records", "/topic?name=hay&find=value", nil)
+		r.assertPageContains(200, "may miss the newest records", "/topic?name=hay", nil)
 		got, page := r.followSearch("/topic?name=hay&find=value")
 		if len(got) != 60 || !strings.Contains(page, "has ended, but 1 partition could not be searched in full") {
 			t.Errorf("search with a node down found %d records, want 60 and a warning:\n%s", len(got), page)
@@ -94,6 +95,31 @@ func TestSearchSeesAcknowledgedRecords(t *testing.T) {
 				must(t, err)
 				r.assertPageContains(200, fmt.Sprint(p+1, " found. The search is complete"),
 					"/topic?find=needle&name="+topic, nil)
+			}
+		}
+	})
+}
+
+// A follower may learn of a new topic's leader only after a majority has stored the first record.
+func TestBrowseSeesFirstRecordOfNewTopic(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r, _ := newClusterFixture(t)
+		for i := range 100 {
+			topic := fmt.Sprint("new-", i)
+			_, _, err := r.client.CreateTopic(r.ctx, topic, 1, 3)
+			must(t, err)
+			_, err = r.client.AppendOnce(r.ctx, topic, 0, client.Record{Value: []byte("first")})
+			must(t, err)
+
+			var page string
+			testkit.Eventually(t, "node 1 knows the topic", func() bool {
+				_, page = r.requestPage("/topic?name="+topic, nil)
+				return !strings.Contains(page, "has not received its metadata yet")
+			})
+			if !strings.Contains(page, `id="record-0-0"`) {
+				t.Fatalf("the page of %s lacks its acknowledged record:\n%s", topic, page)
 			}
 		}
 	})
