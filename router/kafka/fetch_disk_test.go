@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
@@ -33,7 +35,17 @@ func diskValue(partition int32, offset int) []byte {
 
 // startDiskBacklog starts three nodes with real stores, and fills a topic.
 func startDiskBacklog(t *testing.T, isSealed bool) *fetchTestTopic {
-	c := startCluster(t, 3, nodes.WithDiskStore(t), withStableLeaders)
+	// Sealing leaves an unused copy of the records in the journal, where a flipped bit has no effect. It
+	// starts early on an idle disk, unless SealAfter is set, and always covers the first segment.
+	c := startCluster(t, 3, nodes.WithDiskStore(t), withStableLeaders,
+		func(cfg *node.Config) { cfg.SealAfter = time.Hour })
+	for _, id := range c.IDs() {
+		testkit.Eventually(t, "the node has started its second journal segment", func() bool {
+			_, err := os.Stat(filepath.Join(c.Configs[id].DataDir, "journal", journal.SegmentFileName(2)))
+			return err == nil
+		})
+	}
+
 	f := c.createFetchTestTopic(t, "backlog", diskPartitions)
 	for i := range diskBatches * diskPartitions {
 		record := client.Record{Value: diskValue(int32(i%diskPartitions), i/diskPartitions)}
