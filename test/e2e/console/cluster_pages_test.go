@@ -70,6 +70,11 @@ func TestClusterPages(t *testing.T) {
 	r.waitForText("The node is not responding.")
 	r.checkMarkupIsText("node-down")
 
+	// The topic list is widest when it has both a long name and a replication warning.
+	r.openPage(r.url(1, "/"))
+	r.waitForText("3 of 3 partitions under-replicated")
+	r.checkLayout("overview-node-down")
+
 	for _, page := range []string{"node", "moves", "transactions"} {
 		r.openPage(r.url(1, "/"+page+"?q="+queryEscape(injectedHTML)))
 		r.checkMarkupIsText(page + "-search")

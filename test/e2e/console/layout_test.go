@@ -25,7 +25,7 @@ func (r *fixture) checkLayout(name string) {
 		must(r, r.browser.EmulateDisplay(display))
 		var tooWide []string
 		r.eval(&tooWide,
-			`[...document.querySelectorAll("html, section, .scroll:has(table)")].filter(e => e.scrollWidth > Math.min(e.clientWidth, args[0])).map(e => e.tagName + " " + e.id)`, display.Width)
+			`[...document.querySelectorAll("html, section, .scroll:has(table)")].filter(e => e.scrollWidth > Math.min(e.clientWidth, args[0])).map(e => e.tagName + " in #" + e.closest("[id]")?.id)`, display.Width)
 		if len(tooWide) > 0 {
 			r.Errorf("page %s has elements wider than a screen of %d px: %v", name, display.Width, tooWide)
 		}
