@@ -173,7 +173,8 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Manifest, com
 		return nil, commitRefused, cancellationCause(ctx, err)
 	}
 
-	m.Ended = nowInWholeSeconds()
+	// With whole seconds, a restore could not tell this point's time from the start of that second.
+	m.Ended = time.Now().UTC().Truncate(time.Millisecond)
 	if !b.hasRestorePoints {
 		m.dropReplacedPartitionCopies()
 	} else if err := b.addRestorePoint(ctx, m); err != nil {
@@ -294,8 +295,6 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	}
 }
 
-func nowInWholeSeconds() time.Time { return time.Now().UTC().Truncate(time.Second) }
-
 // cancellationCause returns the cause of the cancellation of ctx if err is context.Canceled, and
 // otherwise err.
 func cancellationCause(ctx context.Context, err error) error {
@@ -415,7 +414,8 @@ func (b *backupRun) listTopics(ctx context.Context) (topics []*multiraftv1.Topic
 }
 
 func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
-	m := &Manifest{Format: formatName, Cluster: cluster, Began: nowInWholeSeconds(), Topics: []Topic{}}
+	began := time.Now().UTC().Truncate(time.Second)
+	m := &Manifest{Format: formatName, Cluster: cluster, Began: began, Topics: []Topic{}}
 	if b.oldManifest == nil {
 		id := make([]byte, 16)
 		if _, err := rand.Read(id); err != nil {

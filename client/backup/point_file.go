@@ -161,7 +161,7 @@ func (b *backupRun) loadPointIfIntact(ctx context.Context, m *Manifest, i int) (
 		b.lostFiles[m.Points[i].file.File] = err
 	case err != nil:
 		return false, fmt.Errorf("backup: read the restore point of %s: %w",
-			m.Points[i].Ended.Format(time.RFC3339), err)
+			m.Points[i].Ended.Format(time.RFC3339Nano), err)
 	}
 	return err == nil, nil
 }
@@ -172,7 +172,7 @@ func (b *backupRun) loadAllPoints(ctx context.Context, m *Manifest) {
 	for i := range m.Points {
 		if err := m.loadPoint(ctx, b.destination.Place, i); err != nil {
 			b.addWarning("the returned manifest lacks the restore point of %s: %v",
-				m.Points[i].Ended.Format(time.RFC3339), err)
+				m.Points[i].Ended.Format(time.RFC3339Nano), err)
 		}
 	}
 }

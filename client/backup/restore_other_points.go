@@ -26,7 +26,7 @@ func (r *restoreRun) checkTopicsInOtherPoints(ctx context.Context, whole *Manife
 			point, err := whole.readPoint(ctx, r.backupLocation, i)
 			if errors.Is(err, ErrDamaged) {
 				r.options.Note(fmt.Sprintf("cannot search the restore point of %s for topic %s: %v",
-					p.Ended.Format(time.RFC3339), name, err))
+					p.Ended.Format(time.RFC3339Nano), name, err))
 				continue
 			}
 			if err != nil {
@@ -35,7 +35,7 @@ func (r *restoreRun) checkTopicsInOtherPoints(ctx context.Context, whole *Manife
 
 			if slices.ContainsFunc(point.Topics, func(t Topic) bool { return t.Name == name }) {
 				return fmt.Errorf("topic %s is not in the selected restore point; to restore it from the last "+
-					"point that has it, pass --until %s", name, p.Ended.UTC().Format(time.RFC3339))
+					"point that has it, pass --until %s", name, p.Ended.UTC().Format(time.RFC3339Nano))
 			}
 		}
 	}

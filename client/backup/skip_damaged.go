@@ -195,7 +195,7 @@ func (r *restoreRun) skipDamagedPoints(ctx context.Context) error {
 			}
 
 			r.options.Note(fmt.Sprintf("skipped: the restore point of %s: %v",
-				m.Points[i].Ended.Format(time.RFC3339), err))
+				m.Points[i].Ended.Format(time.RFC3339Nano), err))
 			m.Points = slices.Delete(m.Points, i, i+1)
 		}
 	}
@@ -235,7 +235,7 @@ func (r *restoreRun) selectIntactState(ctx context.Context) error {
 	}
 
 	r.options.Note(fmt.Sprintf("restoring the restore point of %s as it is, because another one is damaged: %v",
-		point.Ended.Format(time.RFC3339), err))
+		point.Ended.Format(time.RFC3339Nano), err))
 	r.manifest = point
 	return nil
 }

@@ -35,7 +35,7 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //   - with o.NoRewind, the committed offsets, capped at the end of the restored records
 //
 // If a restore point ended exactly at t, it is the earlier point, and the result has all its records and its
-// committed offsets. Its time is rounded down, so some of those records may have been stored just after t.
+// committed offsets. It has no other records from that second, because append times are whole seconds.
 //
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
@@ -53,17 +53,23 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	if after == nil { // the whole backup is older than t
 		return before, []string{
 			fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that "+
-				"backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339)),
+				"backup cannot be restored",
+				before.Ended.Format(time.RFC3339Nano), t.UTC().Format(time.RFC3339Nano)),
 		}, nil
 	}
 
 	u := &pointInTimeResolver{
 		openedBackup:                a,
 		restoreTime:                 t,
+		appendTimeLimit:             t,
 		topicsWithoutAppendTimes:    map[string]bool{},
 		isTopicSelected:             topicSelector(names),
 		topicsTooCompactedToRestore: map[string]bool{},
 		topicsAfterMissedRange:      map[string]bool{},
+	}
+
+	if isPointTime {
+		u.appendTimeLimit = t.Truncate(time.Second)
 	}
 
 	view, err = u.combineRestorePoints(ctx, before, after)
@@ -80,13 +86,13 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	} else if compacted != "" {
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, "+
 			"so some partitions of these topics are restored as they were at the last backup before it (%s): %s",
-			before.Ended.Format(time.RFC3339), compacted))
+			before.Ended.Format(time.RFC3339Nano), compacted))
 	}
 
 	if topics := formatTruncatedList(sortedKeys(u.topicsAfterMissedRange)); topics != "" {
 		notes = append(notes, fmt.Sprintf("records of these topics were deleted before a backup run copied them, and "+
 			"the restore starts after that gap: %s; to get the records before the gap, restore with --until %s",
-			topics, before.Ended.Format(time.RFC3339)))
+			topics, before.Ended.Format(time.RFC3339Nano)))
 	}
 
 	if (!o.NoRewind || isPointTime) && !o.NoConsumers {
@@ -144,6 +150,7 @@ func (a *openedBackup) readPointsAround(ctx context.Context, t time.Time) (befor
 type pointInTimeResolver struct {
 	*openedBackup
 	restoreTime     time.Time
+	appendTimeLimit time.Time // the first append time that counts as too late
 	isTopicSelected func(*Topic) bool
 
 	mu sync.Mutex
@@ -373,7 +380,7 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 	})
 	late := timed + sort.Search(n-timed, func(i int) bool {
 		at, _ := first(timed + i)
-		return !at.Before(u.restoreTime)
+		return !at.Before(u.appendTimeLimit)
 	})
 	if failed != nil {
 		return 0, failed
@@ -417,7 +424,7 @@ func (u *pointInTimeResolver) scanToRestoreTime(
 		}
 
 		if at, ok := leaderAppendTime(info); ok {
-			found = !at.Before(u.restoreTime)
+			found = !at.Before(u.appendTimeLimit)
 			end = previousEnd
 		} else if end, found, err = u.findOffsetByRecordTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())

@@ -230,7 +230,7 @@ func TestRestoreToTimeIgnoresLaterRuns(t *testing.T) {
 	}
 }
 
-// Each point has records from the second in which it ended, because its time is rounded down.
+// Each point has records from the second in which it ended.
 func TestRestoreToTimeOfPointSelectsIt(t *testing.T) {
 	from := newFixture(t)
 	p := newInMemoryBackupLocation()

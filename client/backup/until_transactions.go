@@ -89,7 +89,7 @@ func (u *pointInTimeResolver) hasLateRecord(ctx context.Context, t *Topic, p *Pa
 	}
 
 	storedAt, ok := leaderAppendTime(info)
-	return ok && storedAt.Before(u.restoreTime), nil
+	return ok && storedAt.Before(u.appendTimeLimit), nil
 }
 
 // extendToLaterPoint adds to p the late records that a later restore point has. It reports whether

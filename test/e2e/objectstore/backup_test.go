@@ -194,7 +194,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	other := r.newCluster()
 	r.mustRunMrctl(other, "restore", r.backupURL)
 	r.mustRunMrctl(other, "restore", r.backupURL, "--topic", "orders", "--as", "before",
-		"--until", shown.Points[3].Ended.Format(time.RFC3339))
+		"--until", shown.Points[3].Ended.Format(time.RFC3339Nano))
 
 	for partition := range 6 {
 		args := []string{"--partition", fmt.Sprint(partition), "--print", "offset,key,value"}

@@ -244,7 +244,7 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 	}
 	if len(res.Points) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n",
-			v.RestorePointCount, formatUTC(res.Points[0].Ended))
+			v.RestorePointCount, formatRestoreTime(res.Points[0].Ended))
 	}
 
 	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {

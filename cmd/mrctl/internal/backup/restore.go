@@ -180,13 +180,16 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until %s is in the future (%s)", until, formatUTC(t)))
 	}
 
-	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatUTC(t))
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatRestoreTime(t))
 	if t.IsZero() {
 		// Avoid the zero time, which in RestoreOptions.Until means "restore everything".
 		t = t.Add(time.Nanosecond)
 	}
 	return t, nil
 }
+
+// formatRestoreTime keeps the fraction of a second, which --until needs to select a restore point.
+func formatRestoreTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 func parseUserRestorePolicy(s string) (backup.UserPolicy, error) {
 	switch strings.ToLower(s) {

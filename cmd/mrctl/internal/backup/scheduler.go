@@ -120,7 +120,7 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 	_, err = fmt.Fprintf(k.cmd.OutOrStdout(),
 		"%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n",
 		formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
-		v.ElapsedSeconds, v.RestorePointCount, formatUTC(res.Points[0].Ended))
+		v.ElapsedSeconds, v.RestorePointCount, formatRestoreTime(res.Points[0].Ended))
 	return err
 }
 

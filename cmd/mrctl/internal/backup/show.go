@@ -130,7 +130,7 @@ func printBackupText(w io.Writer, m *backup.Manifest, points []backup.PointSumma
 	if len(points) > 0 {
 		fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
 		for _, p := range points {
-			fmt.Fprintf(w, "%s\t%d\t%d\n", formatUTC(p.Ended), p.Topics, p.Records)
+			fmt.Fprintf(w, "%s\t%d\t%d\n", formatRestoreTime(p.Ended), p.Topics, p.Records)
 		}
 		fmt.Fprintln(w)
 	}
