@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -72,7 +73,7 @@ func startInBackground(t *testing.T, cfg Config) (stop func()) {
 func TestStartingNodeServesOnlyProbes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		configs := clusterConfigs(t, 2, func(cfg *Config) { cfg.MetricsOpen = cfg.ID == 2 })
 		for id, metrics := range map[raftcore.NodeID]int{1: 503, 2: 200} { // order does not matter
 			cfg := configs[id]

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -94,7 +93,7 @@ func TestFiveVotersElectOnceMajorityStarts(t *testing.T) {
 		}
 
 		c.StartWithoutWaiting(1, 2)
-		synctest.Sleep(time.Second)
+		testkit.AdvanceClock(t, time.Second)
 
 		c.StartWithoutWaiting(3, 4, 5)
 		ctx, cancel := context.WithTimeout(t.Context(), electionTimeout/2)
@@ -126,7 +125,7 @@ func TestNodeWithoutLeaderPacesItsConnections(t *testing.T) {
 
 		c.Configs[1] = cfg
 		c.StartWithoutWaiting(1)
-		synctest.Sleep(seconds * time.Second)
+		testkit.AdvanceClock(t, seconds*time.Second)
 		if got := dials.Load(); got == 0 || got > seconds*perSecondMax {
 			t.Errorf("node 1 dialed node 2 %d times in %d s, want 1 to %d", got, seconds, seconds*perSecondMax)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -17,12 +16,9 @@ import (
 func TestHealthAdviceForFutureLogTime(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	if os.Getenv("TEST_REAL_TIME") == "1" {
-		t.Skip("the real clock cannot be set back")
-	}
 
 	var firstStart node.Config
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		testkit.AdvanceClock(t, 25*time.Minute)
 		f := startNodeFixture(t, func(cfg *node.Config) { firstStart = *cfg })
 		f.mustRun("", "topic create events --partitions 1 --retention 10s")
@@ -33,7 +29,7 @@ func TestHealthAdviceForFutureLogTime(t *testing.T) {
 	})
 
 	// Every fake clock starts at the same time, so this one is 25 minutes behind the log.
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startNodeFixture(t, func(cfg *node.Config) { cfg.KV = firstStart.KV })
 		const updates = 8
 		for range updates {

@@ -50,7 +50,7 @@ func (f trafficFixture) read(d time.Duration, perSecond int, topics ...string) {
 func TestRebalanceEvensOutTraffic(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		cluster := nodes.Start(t, 3)
 		f := trafficFixture{multiRackClusterFixture{cluster, t}, cluster.Client(client.Config{})}
 		testkit.AdvanceClock(t, time.Minute) // new nodes get leaders without a wait for three minutes

@@ -202,7 +202,7 @@ func TestFrontEndsAgreeOnDeletions(t *testing.T) {
 
 func TestConsoleCountsDeletedRecords(t *testing.T) {
 	testkit.Integration(t)
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startFrontEnds(t, 1)
 		f.mustRun("", "topic create t --partitions 1")
 		f.mustRun("a\nb\n", "produce t")

@@ -155,7 +155,7 @@ func (r callbackReader) Read(p []byte) (int, error) {
 func TestAlterConfirmsImplicitRetention(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startNodeFixture(t)
 		for _, topic := range []string{"declined", "script", "json", "flag", "setting", "raced"} {
 			f.mustRun("", "topic create --partitions 1 --config cleanup.policy=compact "+topic)
@@ -206,7 +206,7 @@ func TestAlterConfirmsImplicitRetention(t *testing.T) {
 func TestAlterCountsDeletedRecords(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startNodeFixture(t)
 		f.mustRun("", "topic create t --partitions 2")
 		f.mustRun(numberedLines(30), "produce t --key k --partition 0")
@@ -276,7 +276,7 @@ func TestAlterAsksIfItCannotCount(t *testing.T) {
 func TestKeepDeletedConfirmsPurge(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startNodeFixture(t)
 		f.mustRun("", "topic create t --partitions 1")
 		f.mustRun("v\n", "produce t")

@@ -121,7 +121,7 @@ func TestAdminCommandsDescribeOnePartition(t *testing.T) {
 
 func TestReadOpensOnlySmallPartitionsAhead(t *testing.T) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		for _, test := range []struct {
 			partitions, valueBytes int
 			wantOpening            int64
@@ -154,7 +154,7 @@ func (o *slowOutput) Write(p []byte) (int, error) {
 // Unread streams would fill the node's response buffer, and the node would disconnect the command.
 func TestReadLeavesNoStreamUnread(t *testing.T) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		const small, large, valueBytes = 4, 4, 600 << 10
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", small+large)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -84,9 +83,9 @@ func TestNewNodeOmitsDeadNodeFromISR(t *testing.T) {
 		_, _, err := cluster.Client(client.Config{}).CreateTopic(t.Context(), "t", 6, 3)
 		testkit.Must(t, err)
 
-		synctest.Sleep(5 * time.Second) // the partitions quiesce
+		testkit.AdvanceClock(t, 5*time.Second) // the partitions quiesce
 		cluster.Stop(3)
-		synctest.Sleep(5 * time.Second)
+		testkit.AdvanceClock(t, 5*time.Second)
 
 		addr := cluster.AddNode().KafkaAddrs()[0]
 		cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(testkit.NetworkOf(t).DialContext))
@@ -94,7 +93,7 @@ func TestNewNodeOmitsDeadNodeFromISR(t *testing.T) {
 		defer cl.Close()
 
 		for range 10 {
-			synctest.Sleep(200 * time.Millisecond)
+			testkit.AdvanceClock(t, 200*time.Millisecond)
 			req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}
 			resp, err := req.RequestWith(t.Context(), cl.SeedBrokers()[0])
 			testkit.Must(t, err)

@@ -37,7 +37,7 @@ type loginEndFixture struct {
 func withLoginEndFixture(t *testing.T, test func(*testing.T, loginEndFixture)) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		issuer := tokentest.NewIssuer(t)
 		c := startCluster(t, 1, issuer.ConfigureNode,
 			func(cfg *node.Config) { cfg.InitialRebalanceDelay = firstJoinWait })

@@ -81,7 +81,7 @@ func describeTimed(c *cluster) *multiraftv1.DescribeResponse {
 func TestRestoreKeepsTimesAndEnd(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "backup")
 		times := backUpTimedTopic(startTimedCluster(t, 1), dir)
 		testkit.AdvanceClock(t, 2*timedRetention)
@@ -144,7 +144,7 @@ func checkConsumersReachEnd(t *testing.T, c *cluster) {
 func TestUnfinishedRestoreKeepsExpired(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startTimedCluster(t, 1)
 		topic := client.NewTopic{Name: "timed", Partitions: 1, Replicas: 1, Restore: &multiraftv1.TopicRestore{}}
 		topic.Retention.Age = timedRetention

@@ -203,7 +203,7 @@ func TestDeferredReadsCountOnce(t *testing.T) {
 func TestEveryProtocolCountsAndLastUseSurvivesRestart(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
 		c.createTopic("jobs", 1)
 		c.createTopic("unused", 1)

@@ -27,10 +27,11 @@ var fakeStartTime = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 // loops without sleeping, stops the clock.
 //
 // With TEST_REAL_TIME=1, the test runs on the real clock and on TCP, and must pass there too. A
-// test that calls synctest.Wait must therefore use WithFakeClockUpTo.
+// test that calls package synctest, expects exact times or waits for minutes must therefore use
+// WithFakeClockUpTo.
 func WithFakeClock(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	if os.Getenv("TEST_REAL_TIME") == "1" {
+	if isRealTime() {
 		test(t)
 		return
 	}
@@ -75,10 +76,10 @@ func runOnFakeClock(t *testing.T, start time.Time, limit time.Duration, test fun
 	})
 }
 
-// AdvanceClock sleeps for d on the fake clock, and returns immediately on the real clock. Requests
+// AdvanceClock lets d pass in a test that uses WithFakeClock, also with TEST_REAL_TIME=1. Requests
 // take no fake time, so a loop that sends them continuously must call it to let timers fire.
 func AdvanceClock(t testing.TB, d time.Duration) {
-	if hasFakeClock(t) {
+	if hasFakeClock(t) || isRealTime() {
 		time.Sleep(d)
 	}
 }
@@ -96,5 +97,7 @@ func Step(t *testing.T, name string, step func(t *testing.T)) {
 	t.Logf("step %s", name)
 	step(t)
 }
+
+func isRealTime() bool { return os.Getenv("TEST_REAL_TIME") == "1" }
 
 func hasFakeClock(t testing.TB) bool { return NetworkOf(t).memory != nil }

@@ -92,6 +92,18 @@ func TestWithFakeClockUsesTCPOnRealTime(t *testing.T) {
 	})
 }
 
+func TestAdvanceClockWaitsOnRealTime(t *testing.T) {
+	t.Setenv("TEST_REAL_TIME", "1")
+	WithFakeClock(t, func(t *testing.T) {
+		const wait = 10 * time.Millisecond
+		start := time.Now()
+		AdvanceClock(t, wait)
+		if took := time.Since(start); took < wait {
+			t.Errorf("AdvanceClock(%v) returned after %v, want at least that time", wait, took)
+		}
+	})
+}
+
 func dialOwnListener(t *testing.T) net.Conn {
 	addr := ReserveAddr(t)
 	listener, err := NetworkOf(t).Listen(addr)
