@@ -329,6 +329,7 @@ func (n *testNode) coreConfig() dispatch.Config {
 			RetentionTicks: 10,
 		},
 		Sender: n, Tables: dispatch.NewTables(), Counters: &n.routerCounters,
+		Controller: actors.ControllerConfig{Cluster: "test"},
 		Writer: actors.LogWriterConfig{
 			OnFailure: func(err error) { n.logWriterErr.Store(&err) },
 			Counters:  &actors.Counters{},

@@ -60,18 +60,18 @@ func (r *rpcErrorFixture) startHeldAppend() (multiraftv1.LogService_AppendClient
 	return rpc, holder
 }
 
-// appendUntilDrainEnds stops a separate node while an append is pending, and returns the error that
-// ends the stream.
+// appendUntilDrainEnds stops a separate node while an append is pending, and returns the append's error.
+// The node sends it either as the append's result, or as the error that ends the stream.
 func (r *rpcErrorFixture) appendUntilDrainEnds() error {
 	stopping := newErrorFixture(r.t)
 	rpc, _ := stopping.startHeldAppend()
 	stopping.services.Close()
 
-	for {
-		if _, err := rpc.Recv(); err != nil {
-			return err
-		}
+	resp, err := rpc.Recv()
+	if err != nil {
+		return err
 	}
+	return rpcErrorFromAppendError(resp.GetResults()[0].GetError())
 }
 
 // A rejected request ends an Append stream only after the earlier appends have their results.
