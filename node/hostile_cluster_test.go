@@ -15,9 +15,11 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/client"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -176,13 +178,18 @@ func (l *inProcessCluster) awaitReplicasInSync() raftGroupStatuses {
 }
 
 // assertNoEntriesApplied checks that no Raft group has applied an entry since the statuses in the
-// before parameter were taken. It allows the empty entry that a newly elected leader appends.
+// before parameter were taken. It allows the empty entry that a newly elected leader appends, and the
+// use of a topic by earlier requests, which nodes store in the background.
 func (l *inProcessCluster) assertNoEntriesApplied(before, after raftGroupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
 		hash := b.Hash
 		for i := b.Applied + 1; i <= after[g].Applied; i++ {
-			hash = raftcore.AddEntryToLogHash(hash, l.entryPosition(g, i), 0, nil)
+			at, data := l.readEntry(g, i)
+			if g != raftcore.MetadataGroup || !isTopicUse(data) {
+				data = nil
+			}
+			hash = raftcore.AddEntryToLogHash(hash, at, 0, data)
 		}
 		if after[g].Applied < b.Applied || hash != after[g].Hash {
 			l.t.Fatalf("status of group %d changed from %+v to %+v, want only empty entries applied", g, b, after[g])
@@ -190,20 +197,29 @@ func (l *inProcessCluster) assertNoEntriesApplied(before, after raftGroupStatuse
 	}
 }
 
-// entryPosition returns the index and term of a log entry, read from any node.
-func (l *inProcessCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position) {
+// isTopicUse reports whether an entry of the metadata group only stores the use of topics.
+func isTopicUse(data []byte) bool {
+	entry, err := raftcore.DecodeEntry(data)
+	return err == nil && !slices.ContainsFunc(entry.Payloads, func(payload []byte) bool {
+		var c metav1.Command
+		return proto.Unmarshal(payload, &c) != nil || c.GetRecordTopicUse() == nil
+	})
+}
+
+// readEntry returns a log entry, read from any node.
+func (l *inProcessCluster) readEntry(g raftcore.GroupID, i raftcore.Index) (at raftcore.Position, data []byte) {
 	l.t.Helper()
 	for _, n := range l.Nodes {
 		v, err := n.kv.View()
 		l.must(err)
 		generation, err := store.CurrentKeyGeneration(v, g)
 		if err == nil {
-			at, _, err = store.ReadEntryData(v, g, generation, i)
+			at, data, err = store.ReadEntryData(v, g, generation, i)
 		}
 		l.must(errors.Join(err, v.Close()))
 		break
 	}
-	return at
+	return at, data
 }
 
 // leaderAndFollower returns the partition's leader and one running follower.
