@@ -395,15 +395,14 @@ func (m *metricsFixture) runThrottledCompaction() {
 
 	p, err := m.client.NewProducer(m.ctx, "compacted", client.ProducerConfig{})
 	must(m.t, err)
-	for i := range 2 {
-		_, err := p.Append(m.ctx, 0, client.Record{
-			Key:   []byte("k"),
-			Value: recordValue(i, 3*slowCompactionBytesPerSecond),
-		})
-		must(m.t, err)
+	writeKeyTwice := func(valueBytes int) {
+		for i := range 2 {
+			_, err := p.Append(m.ctx, 0, client.Record{Key: []byte("k"), Value: recordValue(i, valueBytes)})
+			must(m.t, errors.Join(err, p.Flush(m.ctx)))
+		}
 	}
 
-	must(m.t, p.Close(m.ctx))
+	writeKeyTwice(3 * slowCompactionBytesPerSecond)
 	setFreeSpace := func(bytes uint64, want actors.SpaceLevel) {
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			m.freeDiskBytes[id].Store(bytes)
@@ -421,8 +420,10 @@ func (m *metricsFixture) runThrottledCompaction() {
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.DiskSpaceEnough)
 
-	// The leader keeps the replaced entries for the stopped follower.
+	// The leader keeps the replaced entries that the stopped follower has missed.
 	m.stopNode(3)
+	writeKeyTwice(100)
+	must(m.t, p.Close(m.ctx))
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 	testkit.Eventually(m.t, "the leader holds dead entries",
 		m.metricsChangedCondition("disk_dead_bytes", "compaction_passes_total"))

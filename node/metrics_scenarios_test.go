@@ -98,6 +98,12 @@ func (m *metricsFixture) appendAndRead() {
 // exceedQuota sets a low default quota for all users, and appends more than it allows.
 func (m *metricsFixture) exceedQuota() {
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{AppendBytes: 1000, ReadBytes: 1000}))
+	for _, n := range m.Nodes { // the order does not matter
+		testkit.Eventually(m.t, "the node has the quota", func() bool {
+			return n.core.Table().Meta.Access().QuotaOf("").GetAppendBytes() > 0
+		})
+	}
+
 	for i := range 3 {
 		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: recordValue(i, 600)})
 		must(m.t, err)
