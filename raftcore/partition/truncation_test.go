@@ -349,6 +349,10 @@ func FuzzControlCommand(f *testing.F) {
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
+
+		// Replicas trust the leader's truncation. One that contradicts the records makes only a read
+		// from the store fail, so the fixture must not compare that with a read from memory.
+		w.recent, w.forgetsEntry = Recent{}, true
 		w.applyRaftEntry(1, payload)
 
 		start, high := w.machine.Bounds()
