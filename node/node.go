@@ -271,7 +271,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		}
 	}
 
-	n.startDiskMonitor()
+	measureDisk := n.startDiskMonitor()
 	n.kv = n.cfg.KV
 	if n.kv == nil {
 		n.kv, err = datadir.Open(n.cfg.DataDir, n.cfg.ID, n.cfg.Logger, disk.PebbleOptions{
@@ -284,6 +284,9 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
+	// The first report to the controller needs the disk's size, and a new node only now has a directory.
+	measureDisk()
 
 	self, err := loadIdentity(n.kv, n.cfg)
 	if err != nil {
@@ -327,13 +330,13 @@ func (n *Node) logWhileStoreOpens() (opened func()) {
 
 // startDiskMonitor starts to poll the free disk space. It polls once before the store opens,
 // because the store needs free space to open. If the disk is full, that poll frees space by
-// deleting the reserve file, a placeholder kept for this purpose.
-func (n *Node) startDiskMonitor() {
+// deleting the reserve file, a placeholder kept for this purpose. The returned function polls at once.
+func (n *Node) startDiskMonitor() (poll func()) {
 	free := n.cfg.FreeSpace
 	if free == nil {
 		free = diskmonitor.FreeSpace
 		if n.cfg.KV != nil || n.cfg.DataDir == "" {
-			return
+			return func() {}
 		}
 	}
 
@@ -348,6 +351,7 @@ func (n *Node) startDiskMonitor() {
 	var ctx context.Context
 	ctx, n.stopDiskMonitor = context.WithCancel(context.Background())
 	n.backgroundLoops.Go(func() { runPeriodically(ctx, n.clock.startTime, diskmonitor.PollInterval, w.Poll) })
+	return w.Poll
 }
 
 // startPeerTransport starts the node-to-node transport. The node then responds to the Probe RPC,

@@ -349,3 +349,20 @@ func (k failsAfterCommits) Commit(b *store.Batch, sync bool) error {
 	}
 	return k.KV.Commit(b, sync)
 }
+
+// The controller takes a node that reports no disk size for one with room for any replica.
+func TestNewNodeMeasuresDiskBeforeItServes(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
+		var isMeasured atomic.Bool
+		nodes.Start(t, 1, func(cfg *node.Config) {
+			cfg.FreeSpace = func(string) (uint64, uint64, error) {
+				isMeasured.Store(true)
+				return 50 << 30, 100 << 30, nil
+			}
+		})
+		if !isMeasured.Load() {
+			t.Error("the node is ready and has not measured its disk, want it measured")
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -42,6 +43,7 @@ func reserveFileBytes(totalBytes uint64) uint64 { return min(reserveFileBytesMax
 // file, which holds disk space for emergencies. The monitor deletes that file when the disk is
 // nearly full, and recreates it when there is enough space again.
 type Monitor struct {
+	mu               sync.Mutex // serializes the polls
 	dir              string
 	queryFreeSpace   func(dir string) (free, total uint64, err error)
 	preallocate      func(f *os.File, bytes int64) error // preallocates a file; replaced in tests
@@ -72,6 +74,8 @@ func New(
 
 // Poll checks the disk once, and logs an error unless it repeats the previous one.
 func (w *Monitor) Poll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if err := w.updateSpaceLevel(); err != nil && err.Error() != w.lastLoggedErr {
 		w.lastLoggedErr = err.Error()
 		w.log.Warn("disk space monitoring failed for the data directory", "err", err)
