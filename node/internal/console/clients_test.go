@@ -3,6 +3,7 @@ package console_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 
@@ -37,7 +38,7 @@ func TestClientsPageEscapesClientID(t *testing.T) {
 func TestPagesShowTrafficAndClientsOfTopic(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		r := newFixture(t, func(*node.Config) {})
 		r.createTopic("orders")
 

@@ -104,7 +104,7 @@ func TestSearchSeesAcknowledgedRecords(t *testing.T) {
 func TestBrowseSeesFirstRecordOfNewTopic(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		r, _ := newClusterFixture(t)
 		for i := range 100 {
 			topic := fmt.Sprint("new-", i)
