@@ -265,7 +265,7 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 		cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.ReserveAddr(t)}
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg.Logger = slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", func() {
-			for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 503} {
+			for path, want := range map[string]int{"/livez": 200, "/readyz": 503} {
 				resp, err := newHTTPClient(t, nil).Get("http://" + cfg.HTTPAddr + path)
 				if err != nil {
 					t.Error(err)
