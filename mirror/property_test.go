@@ -60,7 +60,7 @@ func (h *history) play() {
 		h.migrate()
 
 		h.apply(1+h.random.IntN(3), h.writeHere, h.writeBoth, h.writeBoth, h.writeSource, h.commitHere,
-			h.commitAtSource, h.goBack)
+			h.commitAtSource, h.goBack, h.writeAfterGoingBack, h.writeAfterGoingBack)
 		h.pass()
 		h.attempt()
 		if h.random.IntN(3) == 0 {
@@ -195,6 +195,12 @@ func (h *history) goBack() {
 
 	_, err := Back(h.t.Context(), h.here.withSource(h.old), nil)
 	h.t.Logf("back: %v", err)
+}
+
+// writeAfterGoingBack is a producer that has not moved back with the others.
+func (h *history) writeAfterGoingBack() {
+	h.goBack()
+	h.writeBoth()
 }
 
 func (h *history) runResync() {
