@@ -128,6 +128,7 @@ func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	rate := float64(p.input.lines) / (float64(p.leaderKills+2) * p.killInterval.Seconds())
 	args := []string{
 		"append", p.topic, "--receipt", "--rate", fmt.Sprint(int(rate) + 1), "--timeout", ackWaitMax.String(),
+		"--input", "bytes", // a few lines of Go's source end in CR LF
 	}
 	if p.partitions == 1 {
 		args = append(args, "--partition", "0")
