@@ -17,7 +17,14 @@ func newClusterWithSharedAddress(t *testing.T, starts uint64) (*testCluster, raf
 	g := r.createTopic("t", 1, 3)[0]
 	r.tick(40)
 
-	for id, startNumber := range map[raftcore.NodeID]uint64{3: 1, 4: starts} {
+	r.shareAddress(map[raftcore.NodeID]uint64{3: 1, 4: starts})
+	r.ticksSinceLastMessage[3] = 1
+	return r, g
+}
+
+// shareAddress registers the nodes again, all with one peer address.
+func (r *testCluster) shareAddress(startNumbers map[raftcore.NodeID]uint64) {
+	for id, startNumber := range startNumbers {
 		known, _ := r.metadataStateMachine.State().Node(id)
 		n := proto.CloneOf(known)
 		n.PeerAddr = "shared:2"
@@ -25,12 +32,9 @@ func newClusterWithSharedAddress(t *testing.T, starts uint64) (*testCluster, raf
 
 		register := &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: n}}
 		if out := r.applyMetadataCommand(&metav1.Command{Command: register}); out.Verdict != raftcore.Accepted {
-			t.Fatalf("RegisterNode(%v) = %v, want Accepted", n, out)
+			r.t.Fatalf("RegisterNode(%v) = %v, want Accepted", n, out)
 		}
 	}
-
-	r.ticksSinceLastMessage[3] = 1
-	return r, g
 }
 
 func (r *testCluster) wantRemoved(n raftcore.NodeID, want bool) {
@@ -87,18 +91,28 @@ func TestSharedAddressAloneReplacesNothing(t *testing.T) {
 	}
 }
 
-// The voters grew to five while node 3 still counted as alive, so no non-voter can take its place.
-func TestReplacedVoterIsRemovedWithoutSpare(t *testing.T) {
+// Node 3 has only just been replaced, and still counts as alive.
+func TestReplacedNodeAddsNoVoters(t *testing.T) {
 	r, _ := newClusterWithSharedAddress(t, 1)
 	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{
-		Node: &metav1.Node{StoreId: "s5", ClientAddr: "node5:1", PeerAddr: "shared:2"},
+		Node: &metav1.Node{StoreId: "s5", ClientAddr: "node5:1", PeerAddr: "node5:2"},
 	}}})
 	r.tick(10)
+	if len(r.metadataVoters) != 3 {
+		t.Errorf("metadata voters of five nodes at four addresses = %v, want three", r.metadataVoters)
+	}
+}
+
+// The successor is a voter already, so no non-voter can take the place of a replaced node.
+func TestReplacedVoterIsRemovedWithoutSpare(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "", "", "")
+	r.tick(40)
 	if len(r.metadataVoters) != 5 {
 		t.Fatalf("metadata voters = %v, want five", r.metadataVoters)
 	}
 
-	r.ticksSinceLastMessage[4] = 1
+	r.shareAddress(map[raftcore.NodeID]uint64{3: 1, 4: 1, 5: 1})
+	r.ticksSinceLastMessage[3], r.ticksSinceLastMessage[4] = 1, 1
 	r.tick(100)
 	r.wantRemoved(3, true)
 	r.wantRemoved(4, true)

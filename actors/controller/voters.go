@@ -53,13 +53,13 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 //   - If that removal would leave fewer than three voters, it waits until the node's other replicas
 //     have moved. A stuck drain therefore does not reduce fault tolerance.
 //   - A voter that has been dead for too long is removed only if a non-voter can replace it.
-//   - A voter that has a successor is also removed if three voters remain. The voters may have grown
-//     to five while the controller still counted both nodes, and no further node will join.
+//   - A voter that has a successor is also removed if three voters remain. Its successor may be a
+//     voter already, and no further node will join.
 //   - A voter that is only briefly unreachable stays, because it has the data.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
 	spare := v.nodesEligibleAsNewVoters(current)
-	all := len(keep) + len(spare)
+	all := v.countPeerAddrs(slices.Concat(keep, spare))
 	want := largestOddUpTo(all, v.votersMax(current))
 	if all < 3 {
 		want = min(all, len(current))
@@ -102,6 +102,20 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 		return current
 	}
 	return keep
+}
+
+// countPeerAddrs counts the nodes, and those with the same peer address as one. A node that was just
+// replaced still counts as alive. If the voters grew because of it, they would need it for a majority.
+func (v *metadataVoterPlanner) countPeerAddrs(nodes []raftcore.NodeID) int {
+	count, seen := 0, map[string]bool{}
+	for _, id := range nodes {
+		n, _ := v.clusterMetadata.Node(id)
+		if addr := n.GetPeerAddr(); addr == "" || !seen[addr] {
+			count++
+			seen[addr] = true
+		}
+	}
+	return count
 }
 
 // votersMax returns the maximum number of voters for the metadata Raft group, which is normally
