@@ -120,9 +120,9 @@ func (sc *quiescedReadScenario) deposeLeader() {
 
 	// The responses to this read arrive after the election, and must not confirm the later reads.
 	majority := peers[:len(sim.nodes)/2+1]
-	delay := sim.randomDuration(0, electionTimeout)
+	delayMax := sim.randomDuration(0, 3*electionTimeout)
 	for _, m := range majority {
-		sim.network.inProcessTransport.SetExtraDelay(m.id, old.id, delay)
+		sim.network.inProcessTransport.SetExtraDelay(m.id, old.id, delayMax)
 	}
 
 	reads := []*checkedRead{sc.startRead(old)}
@@ -145,9 +145,11 @@ func (sc *quiescedReadScenario) deposeLeader() {
 
 	sc.writer.leader = raftcore.NodeID(sim.leaderOf(sc.group).id)
 	sc.appendBatch()
-	for range 5 {
+
+	// A late response resembles the awaited one only if both queries are for as many reads.
+	for range 1 + sc.rnd.IntN(3) {
+		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, electionTimeout/2))
 		reads = append(reads, sc.startRead(old))
-		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, 2*tickInterval))
 	}
 	sc.awaitReads(reads...)
 }
