@@ -234,6 +234,9 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 
 	// The commands are alternatives. The first one deletes the topic, so it runs last.
 	for _, line := range slices.Backward(commandsInSuggestedFix(r.Try)) {
+		if strings.HasPrefix(line, "mrctl topic alter") {
+			line += " --yes" // an operator confirms the lower retention at the prompt
+		}
 		if err := w.runSuggestedCommand(ctx, w.binDir, line, "NAME", "bulk"); err != nil {
 			return err
 		}
