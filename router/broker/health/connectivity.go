@@ -37,8 +37,14 @@ func (c *ClusterView) linksWithoutRelay(stopped []raftcore.NodeID) []*linkState 
 // lastRelayProblems returns a problem for the nodes that reach each other only through those to stop. Even a Raft
 // group without a stopping voter may need such a link, and so do ACL confirmations and forwarded requests.
 func (s shutdownCheck) lastRelayProblems() []*multiraftv1.HealthReason {
+	// A link that has just failed has no relay yet, but is about to get one if any node can relay it.
+	isLostAnyway := map[[2]raftcore.NodeID]bool{}
+	for _, l := range s.view.linksWithoutRelay(nil) {
+		isLostAnyway[[2]raftcore.NodeID{l.a, l.b}] = len(l.relays) == 0
+	}
+
 	cuts, links := s.view.findRackCuts(slices.DeleteFunc(slices.Clone(s.cutOff), func(l *linkState) bool {
-		return len(l.relays) == 0
+		return isLostAnyway[[2]raftcore.NodeID{l.a, l.b}]
 	}))
 
 	var problems FindingList

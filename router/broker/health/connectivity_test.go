@@ -16,6 +16,8 @@ type networkModel struct {
 	racks  []string // by node ID minus 1
 	cut    map[[2]raftcore.NodeID]bool
 	groups [][]raftcore.NodeID
+	// isCutNew means that the nodes miss each other, and have yet to choose relays.
+	isCutNew bool
 }
 
 func (m *networkModel) nodes(except ...raftcore.NodeID) (nodes []raftcore.NodeID) {
@@ -86,7 +88,7 @@ func (m *networkModel) view() *ClusterView {
 		c.nodeRecord(a).Rack = m.racks[a-1]
 		status := c.statusByNode[a]
 		for _, b := range m.nodes(a) {
-			if via := m.route(a, b, m.nodes()); via == 0 {
+			if via := m.route(a, b, m.nodes()); via == 0 || via != b && m.isCutNew {
 				status.Misses = append(status.Misses, uint64(b))
 			} else if via != b {
 				status.ImpairedLinks = append(status.ImpairedLinks,
@@ -132,6 +134,7 @@ func TestCanStopMatchesAvailability(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		m := newRandomNetworkModel(r)
+		m.isCutNew = seed%3 == 0
 
 		stopped := []raftcore.NodeID{m.nodes()[r.IntN(len(m.racks))]}
 		reasons := m.view().ReasonsNotToStopNode(stopped[0])
