@@ -20,5 +20,5 @@ sim-selftest: ## check that the simulator finds every mutation in test/sim/plant
 	@exec bin/mrsim -selftest -seed-cache bin/mutation-seeds.json -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) \
 		-shard $(SHARD) -shards $(SHARDS) $(if $(SHORT),-bug $(SHORT_MUTATIONS)) $(ARGS)
 
-test-mutations: ## check that Go tests find the mutations in the subdirectories of test/sim/planted (5 minutes)
-	TEST_LONG=1 $(TEST) -timeout 30m -v ./test/sim/planted
+test-mutations: ## check that Go tests find the mutations in the subdirectories of test/sim/planted (20 minutes)
+	TEST_LONG=1 $(TEST) -timeout 1h -v ./test/sim/planted
