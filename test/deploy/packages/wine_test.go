@@ -169,18 +169,22 @@ func checkFreeSpaceIsMeasured(t *testing.T) {
 // checkDeletionRemovesSegment fills a segment file with one topic and deletes the topic. Windows
 // refuses to remove the file if the node still has it open.
 func checkDeletionRemovesSegment(m *wineMachine) {
-	segments := func() []string {
-		names, err := filepath.Glob(m.hostPath("data/node1/journal/*.seg"))
-		must(m.t, err)
-		return names
-	}
-
-	before := len(segments())
 	m.run("mrctl topic create large --partitions 1", "")
 	m.run("mrctl produce large", strings.Repeat(strings.Repeat("x", 100_000)+"\n", 1500))
-	testkit.Eventually(m.t, "node 1 has filled a new segment", func() bool { return len(segments()) >= before+2 })
 
-	filled := segments()[before]
+	// The node removes the small segments of its earlier runs meanwhile, so only the size identifies one.
+	var filled string
+	testkit.Eventually(m.t, "node 1 has filled a segment", func() error {
+		segments, err := filepath.Glob(m.hostPath("data/node1/journal/*.seg"))
+		must(m.t, err)
+		for _, filled = range segments {
+			if info, err := os.Stat(filled); err == nil && info.Size() >= 60<<20 {
+				return nil
+			}
+		}
+		return fmt.Errorf("its segments are %q", segments)
+	})
+
 	m.run("mrctl topic delete large --now", "")
 	testkit.Eventually(m.t, "node 1 has removed "+filled, func() bool { return !fileExists(filled) })
 }
