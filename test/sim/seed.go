@@ -25,7 +25,7 @@ var extraScenarios = []extraScenario{
 	{isSelected: seedRunsMaintenanceScenario, run: func(seed uint64, logLine func(string)) sweep.Result {
 		return newMaintenanceScenario(seed, logLine).run()
 	}},
-	{isSelected: seedRunsSmallDiskScenario, run: runSmallDiskScenario},
+	{isSelected: seedRunsSmallDiskScenario, run: runSmallDiskScenario, mutationPrefix: "catch-up-not-throttled"},
 	{isSelected: seedRunsReplacementScenario, run: runReplacementScenario},
 	{isSelected: seedRunsLatencyScenario, run: runLatencyScenario},
 	{isSelected: seedRunsMirrorScenario, run: runMirrorScenario, hasOwnHash: true, mutationPrefix: "mirror-"},
